@@ -145,12 +145,12 @@ final class FeatureState: FilesystemHooks {
     try await FilesystemParts(core: core, state: self).keys.rotateKeyUnlessConflicting(entry)
   }
 
-  func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError, in core: Filesystem) async
-    -> Bool
+  func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError, in core: Filesystem)
+    async throws(FilesystemError) -> Bool
   {
     guard let generation = commit.records.first?.fileID.generation else { return false }
     let maker = RoomMaker(keeper: FilesystemParts(core: core, state: self).trashKeeper, generation: generation)
-    return await maker.makeRoom(for: commit, request, after: error)
+    return try await maker.makeRoom(for: commit, request, after: error)
   }
 
   func requireRoom(for request: RoomRequest, ownedBy owner: TreePath?, in core: Filesystem)
@@ -159,15 +159,16 @@ final class FeatureState: FilesystemHooks {
     guard let upload = request.upload else { return }
     let maker: RoomMaker = RoomMaker(
       keeper: FilesystemParts(core: core, state: self).trashKeeper, generation: upload.file.generation)
-    let check: AnnouncedSizeCheck = AnnouncedSizeCheck(
-      core: core, volume: try await core.volumes.volume(of: upload.file), maker: maker, request: request,
-      upload: upload, owner: owner)
+    let check: SpaceCheck = SpaceCheck(
+      maker: maker, volume: try await core.volumes.volume(of: upload.file), request: request,
+      directory: upload.directory.fileID, byteCount: upload.remainingByteCount, owner: owner)
     // If the check itself fails, the upload's commits decide.
     if let refusal = try? await check.refusal() { throw refusal }
   }
 
   func reclaimableByteCount(in core: Filesystem) -> UInt64 {
-    FilesystemParts(core: core, state: self).trashLedger.usage.byteCount
+    // The number only adds advice to the error of a full disk.
+    (try? FilesystemParts(core: core, state: self).trashLedger.usage.byteCount) ?? 0
   }
 
   func didCommit(_ commit: Commit, sectorSize: Int, in core: Filesystem) {

@@ -490,8 +490,8 @@ package final class Filesystem: Sendable {
   ) async throws(FilesystemError) -> [FileID: InodeRecord]? {
     try await Retry.withRoom { () async throws(FilesystemError) in
       try await self.commit(prepared, of: step)
-    } makeRoom: { error in
-      await self.hooks.makeRoom(for: prepared.commit, change.effectiveRoomRequest, after: error, in: self)
+    } makeRoom: { error async throws(FilesystemError) in
+      try await self.hooks.makeRoom(for: prepared.commit, change.effectiveRoomRequest, after: error, in: self)
     }
   }
 
@@ -613,8 +613,8 @@ protocol FilesystemHooks: Sendable {
   /// Replaces a compromised key before a write uses it. Returns false after a conflict.
   func replaceKey(of entry: CompromisedEntry, in core: Filesystem) async throws(FilesystemError) -> Bool
   /// Frees space for a refused commit. Returns whether to retry the commit.
-  func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError, in core: Filesystem) async
-    -> Bool
+  func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError, in core: Filesystem)
+    async throws(FilesystemError) -> Bool
   /// Refuses an upload whose remaining bytes certainly do not fit.
   func requireRoom(for request: RoomRequest, ownedBy owner: TreePath?, in core: Filesystem)
     async throws(FilesystemError)

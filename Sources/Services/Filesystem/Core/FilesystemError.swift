@@ -97,10 +97,14 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case uploadGone
   /// The process of the actor that owns the open file cannot be reached.
   case ownerUnreachable
-  /// A background task must stop. Internal: clients never get this error.
+  /// The work was cancelled, or a background task must stop. A client gets this error only if its change was in a batch
+  /// of a cancelled call.
   case taskStopped
-  /// The key was replaced after the file or directory was looked up. Look it up again.
+  /// The file or directory was rekeyed, moved or removed after it was looked up. Look it up again.
   case keyOutdated(FileID)
+  /// The edit cannot keep a file before `Displacement` has compared or copied it. Internal: clients never get this
+  /// error.
+  case trashNotPrepared
   /// The directory cannot be taken back from its cluster. Nothing was done.
   case drainRefused(DrainRefusal)
   /// Other processes serve this path. Nothing was done.
@@ -262,7 +266,7 @@ extension FilesystemError: StatusConvertible {
       .init(
         .failedPrecondition, "A newer release wrote this directory.", reason: "UNSUPPORTED_VERSION",
         ["file": "\(file)", "format": "\(format)", "limit": "\(DirectoryTree.format)"])
-    case .contended, .keyOutdated, .keyStandsElsewhere:
+    case .contended, .keyOutdated, .keyStandsElsewhere, .trashNotPrepared:
       .init(
         .aborted, "The file changes too fast; repeat the call.", reason: "BUSY", ["retry_delay_ms": "20"],
         retryAfter: .milliseconds(20))
@@ -318,7 +322,7 @@ extension FilesystemError: StatusConvertible {
         reason: "NO_SPACE",
         ["retry_delay_ms": "5000", "free_bytes": "\(freeBytes)", "trash_bytes": "\(trashBytes)"],
         retryAfter: .seconds(5))
-    case .taskStopped: .init(.unavailable, "This stops.", reason: "NOT_SERVING")
+    case .taskStopped: .init(.unavailable, "The work was stopped.", reason: "NOT_SERVING")
     case .leaderWithoutKeys(let leader):
       .init(
         .failedPrecondition,

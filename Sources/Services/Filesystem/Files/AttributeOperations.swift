@@ -92,12 +92,14 @@ package struct AttributeOperations: Sendable {
     let usage: VolumeUsage
     do { usage = try await volume.usage() } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
     let limits: [Quota]? = try? await storage?.quotas(covering: file.fileID, owner: owner, for: self.core.identity)
-    let (trash, isOwn) = (self.trashLedger.usage, volume.generation == self.core.sectors.generation)
+    let (trash, isOwn) = (try self.trashLedger.usage, volume.generation == self.core.sectors.generation)
+    let mayAddFiles: Bool =
+      file.type == .directory && self.core.permits([.write, .execute], of: known.record, at: place, for: caller)
     return FilesystemInfo(
       totalBytes: usage.usedBytes + usage.freeBytes, usedBytes: usage.usedBytes, freeBytes: usage.freeBytes,
       usedInodes: usage.inodes, freeInodes: usage.freeBytes / UInt64(volume.sectorSize), sectorSize: volume.sectorSize,
       generation: volume.generation, trashBytes: isOwn ? trash.byteCount : 0, trashItems: isOwn ? trash.itemCount : 0,
-      limits: limits)
+      limits: limits, writableDirectory: mayAddFiles ? file.fileID : nil)
   }
 
   /// The volume that this process writes a file or a directory's new files to. Nil for the top directory of a site
@@ -134,4 +136,6 @@ package struct FilesystemInfo: Hashable, Sendable {
   package var trashItems: UInt64
   /// The limits on space that cover the file or the caller, innermost directory first. Nil if they are unknown.
   package var limits: [Quota]?
+  /// The directory at the path, if the caller may add files to it.
+  var writableDirectory: FileID?
 }

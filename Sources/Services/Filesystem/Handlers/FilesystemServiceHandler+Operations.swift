@@ -260,7 +260,11 @@ extension FilesystemServiceHandler {
   ) async throws(FilesystemError) -> Blocktree_V1_StatFilesystemResponse {
     let path = request.path.isEmpty && !request.hasKnown ? FileReference(.root) : try FileReference(request)
     let info = try await self.parts.attributes.statFilesystem(path, for: call.caller)
+    let questions: SpaceQuestions = SpaceQuestions(keeper: self.parts.trashKeeper, info: info, caller: call.caller)
+    try await questions.requireRoom(for: request.plannedBytes, keepsOwners: request.keepsOwners)
+    let usable: (UInt64, UInt64) = request.countsUsableBytes ? try await questions.usableSpace() : (0, 0)
     return .with {
+      ($0.usableBytes, $0.liveBytes) = usable
       $0.totalBytes = info.totalBytes
       $0.usedBytes = info.usedBytes
       $0.freeBytes = info.freeBytes

@@ -109,14 +109,15 @@ final class Displacement: Sendable {
   /// Returns true at most seven times: for a comparison, three copies, and three times to keep less.
   private func prepareRetry<Value>(after result: inout Result<Value, FilesystemError>) async -> Bool {
     guard case .failure(let failure) = result else { return false }
-    if let (comparison, renamed, key) = self.state.withLock({ $0.wantedComparison.take() }), case .keyOutdated = failure
+    if let (comparison, renamed, key) = self.state.withLock({ $0.wantedComparison.take() }),
+      failure == .trashNotPrepared
     {
       await comparison.compare(stored: renamed, key: key)
       let duplicate: ContentComparison.Stamp? = await comparison.finish(size: renamed.content.part.size)
       self.state.withLock { $0.compared = (ContentComparison.Stamp(renamed), duplicate) }
       return true
     }
-    if let (entry, directory, room) = self.state.withLock({ $0.fileToCopy.take() }), case .keyOutdated = failure {
+    if let (entry, directory, room) = self.state.withLock({ $0.fileToCopy.take() }), failure == .trashNotPrepared {
       await self.state.withLock { $0.copy.take() }?.deleteUnlessNamed()
       self.state.withLock { $0.remainingCopyCount -= 1 }
       do throws(FilesystemError) {
@@ -206,7 +207,7 @@ final class Displacement: Sendable {
       return history.versions
     }
     // The removed file becomes the newest version.
-    let name: TrashName = self.newName(.version, of: file.name, for: removed.keptSeconds, after: history.versions)
+    let name: TrashName = try self.newName(.version, of: file.name, for: removed.keptSeconds, after: history.versions)
     try await history.thinBurst(at: name.removalTimeMilliseconds, self.access, &edit)
     try await history.pass(from: former, to: next, self.access, &edit)
     let kept: DirectoryEntry = try await TrashEntries.renameIntoTrash(aside, in: directory, as: name, &edit)
@@ -272,7 +273,7 @@ final class Displacement: Sendable {
 
   /// Whether a file has the content and time of its successor, and the caller may know that.
   ///
-  /// - Throws: `keyOutdated` if ``run(_:)`` must compare the files first.
+  /// - Throws: `trashNotPrepared` if ``run(_:)`` must compare the files first.
   private func isDuplicate(
     _ entry: DirectoryEntry, of successor: Successor, _ edit: inout Edit
   ) async throws(FilesystemError) -> Bool {
@@ -290,7 +291,7 @@ final class Displacement: Sendable {
         with: former, key: entry.key, self.access, for: edit.caller, in: self.filesystem)
     else { return false }
     self.state.withLock { $0.wantedComparison = (comparison, renamed, key) }
-    throw .keyOutdated(entry.fileID)
+    throw .trashNotPrepared
   }
 
   /// The stored record of a file; nil if the caller may not read the file, or the edit changes its content.
@@ -318,7 +319,7 @@ final class Displacement: Sendable {
         if try await self.filesystem.containsCredential(entry) { throw .notEmptyForTrash("CREDENTIALS") }
       } else if let seconds = try await TrashEntries.requireEmptyButForTrash(entry, &edit), plan == nil {
         // The items in the directory's own trash must not be lost.
-        plan = Plan(name: self.newName(.removed, of: removed?.original ?? entry.name, for: seconds, after: []))
+        plan = Plan(name: try self.newName(.removed, of: removed?.original ?? entry.name, for: seconds, after: []))
       }
     }
     if let plan {
@@ -356,7 +357,7 @@ final class Displacement: Sendable {
 
   /// Nil if the file is not kept.
   ///
-  /// - Throws: `keyOutdated` if ``run(_:)`` must copy the file first.
+  /// - Throws: `trashNotPrepared` if ``run(_:)`` must copy the file first.
   private func plan(
     for entry: DirectoryEntry, replacedBy successor: Successor?, _ history: FileHistory, in directory: InodeState,
     _ retention: Retention, _ edit: inout Edit
@@ -366,7 +367,7 @@ final class Displacement: Sendable {
     let fate: Retention.Fate = try await self.fate(of: entry, history, by: retention, &edit)
     let state: State = self.state.withLock { $0 }
     guard fate != .delete, let seconds = try self.keptSeconds.get() else { return nil }
-    let name: TrashName = self.newName(
+    let name: TrashName = try self.newName(
       successor == nil ? .removed : .version, of: successor?.name ?? entry.name, for: seconds, after: history.versions)
     if [.removal, .restoration].contains(self.retention.cause), !self.retention.prefersTrash {
       try await self.trash.ledger.prepareForItem(mayRedirect: !self.retention.mayDeleteInstead)
@@ -392,10 +393,10 @@ final class Displacement: Sendable {
     }
     if mayCopy {
       self.state.withLock { $0.fileToCopy = (entry, directory, room) }
-    } else if retention.cause != .truncation {
-      // An inode that can still change is better than no version, and needs no space.
-      return Plan(name: name)
+      throw .trashNotPrepared
     }
+    // An inode that can still change is better than no version, and needs no space.
+    guard retention.cause == .truncation else { return Plan(name: name) }
     throw state.copyFailure ?? .keyOutdated(entry.fileID)
   }
 
@@ -403,7 +404,7 @@ final class Displacement: Sendable {
     of entry: DirectoryEntry, _ history: FileHistory, by retention: Retention, isRebuilt: Bool = false,
     _ edit: inout Edit
   ) async throws(FilesystemError) -> Retention.Fate {
-    var file: Retention.File = self.trash.describe(
+    var file: Retention.File = try self.trash.describe(
       try await edit.draft(entry.fileID), newestVersion: history.versions.last?.name, for: edit.caller)
     file.isRebuilt = isRebuilt
     let ifOpen: Retention.Fate = retention.fate(of: file)
@@ -416,8 +417,8 @@ final class Displacement: Sendable {
 
   private func newName(
     _ kind: TrashName.Kind, of original: PathComponent, for seconds: UInt32, after versions: [FileHistory.Item]
-  ) -> TrashName {
-    let now = self.trash.ledger.timestamp
+  ) throws(FilesystemError) -> TrashName {
+    let now = try self.trash.ledger.timestamp
     let previous = versions.map(\.name.removalTimeMilliseconds).last { $0 - Self.clockDifferenceMax < now }
     return TrashName(
       original, removed: max(now, (previous ?? 0) + 1), keptSeconds: seconds, mark: .random(in: kind.numbers))

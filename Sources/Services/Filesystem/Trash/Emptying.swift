@@ -27,7 +27,8 @@ struct Emptying: Sendable {
     // Most truncations end here, and need not wait for the directory.
     guard let found = place.found?.entry, !found.name.isInTrash, let parent = place.parentWithinHome,
       let record = try await trash.filesystem.newestRecord(found.fileID),
-      retention.fate(of: trash.describe(Edit.RecordDraft(record), newestVersion: nil, for: request.caller)) != .delete,
+      case let file = try trash.describe(Edit.RecordDraft(record), newestVersion: nil, for: request.caller),
+      retention.fate(of: file) != .delete,
       case let displacement = await trash.displacement(at: place, retention, request), displacement.mayKeepFile
     else { return nil }
     (self.core, self.request, self.displacement) = (trash.filesystem, request, displacement)
@@ -39,8 +40,9 @@ struct Emptying: Sendable {
     of record: InodeRecord, at place: ResolvedPath, _ trash: Trash, _ request: OperationContext
   ) async throws(FilesystemError) -> Bool {
     let retention: Retention = Retention(.truncation, request.replacementTrashPolicy, request)
-    func isReplaced(after newest: TrashName?) -> Bool {
-      var file: Retention.File = trash.describe(Edit.RecordDraft(record), newestVersion: newest, for: request.caller)
+    func isReplaced(after newest: TrashName?) throws(FilesystemError) -> Bool {
+      var file: Retention.File = try trash.describe(
+        Edit.RecordDraft(record), newestVersion: newest, for: request.caller)
       file.mayBeOpen = false
       return retention.replacesInsteadOfEmptying(file)
     }
@@ -50,7 +52,7 @@ struct Emptying: Sendable {
     let history: FileHistory = try await trash.filesystem.reading(parent, as: request.caller) {
       edit throws(FilesystemError) in try await FileHistory(of: entry, in: parent, &edit)
     }
-    guard isReplaced(after: history.versions.last?.name) else { return false }
+    guard try isReplaced(after: history.versions.last?.name) else { return false }
     return await !trash.isOpenOrUnknown(record.fileID)
   }
 

@@ -16,7 +16,7 @@ struct KeptWalk: Sendable {
   func visit(
     _ place: ResolvedPath, _ body: (KeptBatch) async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {
-    guard let top = place.found?.state, self.mayFindItems(below: top.fileID) else { return }
+    guard let top = place.found?.state, try self.mayFindItems(below: top.fileID) else { return }
     guard top.type == .directory else {
       if let versions = try await self.versions(at: place) { try await body(versions) }
       return
@@ -48,9 +48,10 @@ struct KeptWalk: Sendable {
     }
   }
 
-  private func mayFindItems(below top: FileID) -> Bool {
+  private func mayFindItems(below top: FileID) throws(FilesystemError) -> Bool {
     // The ledger knows nothing of items that the parent cluster has kept in a folder from before the delegation.
-    !self.core.role.stores(top.generation) || self.ledger.record != nil || self.ledger.hasChangeReport
+    guard self.core.role.stores(top.generation), try self.ledger.record == nil else { return true }
+    return try self.ledger.hasChangeReport
   }
 
   private func versions(at place: ResolvedPath) async throws(FilesystemError) -> KeptBatch? {

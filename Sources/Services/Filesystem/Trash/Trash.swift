@@ -67,7 +67,10 @@ struct Trash: Sendable {
   }
 
   /// The properties of a file that ``Retention`` needs. A stored file counts as open; see ``isOpenOrUnknown(_:)``.
-  func describe(_ draft: Edit.RecordDraft, newestVersion: TrashName?, for caller: CallerIdentity) -> Retention.File {
+  func describe(_ draft: Edit.RecordDraft, newestVersion: TrashName?, for caller: CallerIdentity)
+    throws(FilesystemError) -> Retention.File
+  {
+    let timestamp: Int64 = try newestVersion == nil ? 0 : self.ledger.timestamp
     let now: Int128 = Int128(self.filesystem.now())
     let created: Int128 = Int128(draft.currentAttributes?.created ?? 0)
     let modified: Int128 = draft.old?.modified.sinceEpoch ?? created
@@ -78,9 +81,7 @@ struct Trash: Sendable {
       contentAge: Int64(clamping: (now - modified) / 1_000_000_000),
       hasOtherNames: draft.currentLinks?.count ?? 0 > 1,
       mayBeOpen: draft.old != nil,
-      newestVersionAge: newestVersion.map {
-        (self.ledger.timestamp - $0.removalTimeMilliseconds) / 1_000
-      },
+      newestVersionAge: newestVersion.map { (timestamp - $0.removalTimeMilliseconds) / 1_000 },
       contentToken: draft.currentContent?.plainVersion == draft.old?.content.part.plainVersion
         ? draft.old?.contentToken : nil,
       isRenamedByOtherUser: draft.currentAttributes?.type == .file && renamer != nil && renamer != caller.path)

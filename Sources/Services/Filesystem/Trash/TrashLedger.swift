@@ -25,7 +25,7 @@ struct TrashLedger: Sendable {
   /// Tells the leader that there is a trash to look after.
   func register() async throws(FilesystemError) {
     _ = try await self.filesystem.requireMember()
-    if self.record != nil { return }
+    if try self.record != nil { return }
     let record = ClusterTrashRecord(clock: TrashClock(now: self.nowSeconds))
     try await self.filesystem.setTask(ClusterTrashRecord.id, record.bytes)
     self.observer.didRegisterTrash()
@@ -44,25 +44,39 @@ struct TrashLedger: Sendable {
   /// Tells the leader that items were added, restored or deleted, so that it counts them again soon.
   func requestScan() async {
     self.observer.didChangeItems()
-    guard self.filesystem.role.isFollowing, self.record != nil, !self.hasChangeReport else { return }
     // If this fails, the leader still checks a registered trash once an hour.
-    try? await self.filesystem.setTask(ClusterTrashRecord.changeID, [1])
+    try? await self.reportChange()
+  }
+
+  private func reportChange() async throws(FilesystemError) {
+    guard self.filesystem.role.isFollowing, try self.record != nil, try !self.hasChangeReport else { return }
+    try await self.filesystem.setTask(ClusterTrashRecord.changeID, [1])
   }
 
   /// Whether another member has changed the trash since the leader last checked it.
-  var hasChangeReport: Bool { (try? self.filesystem.role.storedTasks())?[ClusterTrashRecord.changeID] != nil }
+  var hasChangeReport: Bool {
+    get throws(FilesystemError) { try self.filesystem.role.storedTasks()[ClusterTrashRecord.changeID] != nil }
+  }
 
-  /// The cluster's trash record; nil if there was never any trash.
+  /// The cluster's trash record; nil if there was never any trash, and in a gateway.
   var record: ClusterTrashRecord? {
-    guard let bytes = try? self.filesystem.role.storedTasks()[ClusterTrashRecord.id] else { return nil }
-    // The record of a newer release cannot be read. Count again.
-    return ClusterTrashRecord(bytes: bytes) ?? ClusterTrashRecord(clock: TrashClock(now: self.nowSeconds))
+    get throws(FilesystemError) {
+      guard let bytes = try self.filesystem.role.storedTasks()[ClusterTrashRecord.id] else { return nil }
+      // The record of a newer release cannot be read. Count again.
+      return ClusterTrashRecord(bytes: bytes) ?? ClusterTrashRecord(clock: TrashClock(now: self.nowSeconds))
+    }
   }
 
   /// The removal time for an item removed now, in milliseconds since 1970 UTC. It is never before the leader's last
   /// check. Otherwise, with a slow clock on this process, the item would appear older than it is.
-  var timestamp: Int64 { max(self.filesystem.now() / 1_000_000, (self.record?.clock.lastScanTime ?? 0) * 1_000) }
+  var timestamp: Int64 {
+    get throws(FilesystemError) {
+      max(self.filesystem.now() / 1_000_000, (try self.record?.clock.lastScanTime ?? 0) * 1_000)
+    }
+  }
 
   /// The number and size of the items in the trash of this process's cluster, at the last count.
-  var usage: (itemCount: UInt64, byteCount: UInt64) { self.record.map { ($0.itemCount, $0.byteCount) } ?? (0, 0) }
+  var usage: (itemCount: UInt64, byteCount: UInt64) {
+    get throws(FilesystemError) { try self.record.map { ($0.itemCount, $0.byteCount) } ?? (0, 0) }
+  }
 }

@@ -29,7 +29,7 @@ package struct TrashKeeper: Sendable {
     }
 
     func didChangeItems() {
-      self.roomSearches.forgetFailures()
+      self.roomSearches.forgetFailuresAndCounts()
       self.changeFlag.noteChange()
     }
   }
@@ -50,9 +50,9 @@ package struct TrashKeeper: Sendable {
   /// - Returns: the findings; nil if nothing was checked, because there is no trash, this process does not lead, or the
   ///   cluster accepts no changes.
   func scan(elapsed elapsedSeconds: Int64?, entersSites: Bool = true) async throws(FilesystemError) -> TrashScan? {
-    guard let leader = self.role.leader, leader.freeze == .open, var record = self.ledger.record else { return nil }
+    guard let leader = self.role.leader, leader.freeze == .open, var record = try self.ledger.record else { return nil }
     record.clock.recordCheck(at: self.ledger.nowSeconds, elapsed: elapsedSeconds)
-    if self.ledger.hasChangeReport { try await self.filesystem.setTask(ClusterTrashRecord.changeID, []) }
+    if try self.ledger.hasChangeReport { try await self.filesystem.setTask(ClusterTrashRecord.changeID, []) }
     self.state.changeFlag.forgetChanges()
     var scan = TrashScan(
       self.filesystem, record.clock, visiting: try? await MarkedDirectories(leader.store), entersSites: entersSites)
@@ -61,7 +61,7 @@ package struct TrashKeeper: Sendable {
     try await self.filesystem.setTask(ClusterTrashRecord.id, record.bytes)
     let isPostponable =
       TrashSchedule.mayPostpone(shortest: scan.shortestRetentionSeconds)
-    if isPostponable != self.isPostponable {
+    if try isPostponable != self.isPostponable {
       try await self.filesystem.setTask(ClusterTrashRecord.postponableID, isPostponable ? [1] : [])
     }
     return scan
@@ -70,7 +70,9 @@ package struct TrashKeeper: Sendable {
   /// Gateways add items without registering the trash.
   private var hasGateways: Bool { !self.filesystem.role.gatewayDirectories.isEmpty }
 
-  private var isPostponable: Bool { (try? self.role.storedTasks())?[ClusterTrashRecord.postponableID] != nil }
+  private var isPostponable: Bool {
+    get throws(FilesystemError) { try self.role.storedTasks()[ClusterTrashRecord.postponableID] != nil }
+  }
 
   /// Manages the trash until the task is cancelled.
   ///
@@ -86,7 +88,7 @@ package struct TrashKeeper: Sendable {
     var last: PreviousTrashScan?
     // Sites are read over the network, so changes in this cluster do not bring their check forward.
     var nextSiteCheck: ContinuousClock.Instant = .now
-    await Worker("keeping the trash", every: .seconds(8), startsAtOnce: true).run { round in
+    await Worker("keeping the trash", every: .seconds(8), startsAtOnce: true).run(reportingTo: jobs) { round in
       let seen: SectorCluster.StateRevision? = self.role.stateRevision
       defer {
         round.wakesEarly = { [last, nextSiteCheck] in
@@ -97,11 +99,11 @@ package struct TrashKeeper: Sendable {
         }
       }
       await jobs.attempt("registering the trash") {
-        if self.role.isLeading, self.ledger.hasChangeReport || self.hasGateways {
+        if self.role.isLeading, try self.ledger.hasChangeReport || self.hasGateways {
           try await self.ledger.register()
         }
       }
-      guard let leader = self.role.leader, self.ledger.record != nil else {
+      guard let leader = self.role.leader, try self.ledger.record != nil else {
         if let member = self.role.replica(of: self.filesystem.sectors.generation) {
           self.state.fullDisk.noteRefusalsHandled(of: member)
         }
@@ -109,12 +111,14 @@ package struct TrashKeeper: Sendable {
         last = nil
         return
       }
-      await RoomMaker(keeper: self, generation: leader.generation).makeRoomForUnknownWriters()
-      if self.ledger.hasChangeReport { self.state.changeFlag.noteChange() }
+      await jobs.attempt("making room on a full disk") {
+        try await RoomMaker(keeper: self, generation: leader.generation).makeRoomForUnknownWriters()
+      }
+      if try self.ledger.hasChangeReport { self.state.changeFlag.noteChange() }
       let entersSites: Bool = nextSiteCheck <= .now
       if let last, !entersSites, !self.isScanDue(after: last) { return }
       let begin = ContinuousClock.now
-      if last == nil, begin < endOfStart, !self.state.changeFlag.isChanged, self.isPostponable,
+      if last == nil, begin < endOfStart, !self.state.changeFlag.isChanged, try self.isPostponable,
         leader.store.scrubPassByteCount >= TrashSchedule.largeStoreByteCountMin
       {
         return

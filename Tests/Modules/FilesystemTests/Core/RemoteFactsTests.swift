@@ -135,6 +135,59 @@ struct RemoteFactsTests: TeamSuite {
     }
   }
 
+  @Test("A failure while making room reaches the caller, at whichever request it begins")
+  func failureWhileMakingRoom() async throws {
+    try await self.withFullQuota { ann, gateway, gate in
+      var failureCount = 0
+      for count in 0..<200 {
+        gate.interrupt(after: count) { gate.refuse(.internalFault("injected")) }
+        defer { gate.open() }
+        do {
+          try await gateway.put("/p/new", [2], as: ann.request)
+          break
+        } catch {
+          #expect(error as? FilesystemError == .sector(.internalFault("injected")), "after \(count) requests")
+          if gate.passed > 0 { failureCount += 1 }
+        }
+      }
+      _ = gate.endInterruption()
+      #expect(failureCount > 0)
+      let content = try await ann.filesystem.get("/p/new")
+      #expect(content == [2])
+    }
+  }
+
+  @Test("A conflict while making room is retried")
+  func conflictWhileMakingRoom() async throws {
+    try await self.withFullQuota { ann, gateway, gate in
+      @Sendable func failAfterRefusal() {
+        gate.interrupt(after: 0) {
+          guard gate.passed > 0 else { return failAfterRefusal() }
+          gate.refuse(.versionGone(.rootDirectory, version: 1, current: 2))
+          Task {
+            try await Task.sleep(for: .milliseconds(100))
+            gate.open()
+          }
+        }
+      }
+      failAfterRefusal()
+      try await gateway.put("/p/new", [2], as: ann.request)
+      #expect(gate.endInterruption())
+      #expect(try await ann.kept(in: "/p").isEmpty)
+    }
+  }
+
+  /// Runs `body` with a gateway, while Ann's quota is full and has one item in the trash.
+  private func withFullQuota(_ body: (Person, _ gateway: Filesystem, Gate) async throws -> Void) async throws {
+    try await self.with { ann, _, _, domain in
+      try await ann.filesystem.put("/p/old", [1], as: ann.request)
+      try await ann.remove("/p/old")
+      try await Self.fill(ann.filesystem.group, for: "/ann")
+      let gate = Gate()
+      try await body(ann, try await self.gateway(to: ann.filesystem, gate, domain), gate)
+    }
+  }
+
   private static func keepTrash(_ filesystem: Filesystem) async throws {
     var rule = AttributeChange()
     rule.trash = try TrashRule(keptSeconds: 86_400)

@@ -15,7 +15,7 @@ import Trust
 
 @Suite("Pausing and cancelling walks")
 struct WalkStepTests {
-  private static let cancelled = FilesystemError.sector(.busy)
+  private static let cancelled = FilesystemError.taskStopped
 
   /// Runs `body` with the directory `/tree/below`, which has a file, and a removed directory in `/tree`.
   private func withTree(_ body: (Filesystem) async throws -> Void) async throws {

@@ -98,6 +98,29 @@ struct MakingRoomTests {
       }
     }
 
+    func questions(in directory: String = "/home", by request: OperationContext = bob) async throws -> SpaceQuestions {
+      let info = try await self.filesystem.statFilesystem(path(directory), for: request.caller)
+      return SpaceQuestions(
+        keeper: self.filesystem.trashKeeper, info: info, caller: request.caller, timeout: .seconds(600))
+    }
+
+    /// Asks whether writes of this total size fit. Returns the path of the limit that refuses them.
+    func refusingLimit(
+      _ size: UInt64, in directory: String = "/home", keepsOwners: Bool = false, by request: OperationContext = bob
+    ) async throws -> String? {
+      do {
+        try await self.questions(in: directory, by: request).requireRoom(for: size * 4_096, keepsOwners: keepsOwners)
+        return nil
+      } catch FilesystemError.sector(.quotaExceeded(let quota)) {
+        #expect(quota.growth == size * 4_096)
+        return quota.path
+      }
+    }
+
+    func usableSize(in directory: String = "/home", by request: OperationContext = bob) async throws -> UInt64 {
+      try await self.questions(in: directory, by: request).usableSpace().usableByteCount / 4_096
+    }
+
     var searchCount: UInt64 { self.filesystem.trashKeeper.searchCount }
 
     func directory(_ text: String) async throws -> InodeState {
@@ -312,6 +335,76 @@ struct MakingRoomTests {
     var times: [Int64] = []
     while let next = candidates.takeOldest() { times.append(next.removalTime) }
     #expect(times == [0, 1, 2, 4] && !candidates.isComplete)
+  }
+
+  // MARK: Questions
+
+  @Test("A question counts the trash exactly as a write does, and changes nothing", arguments: [false, true])
+  func question(byOwner: Bool) async throws {
+    try await Home.with(limit: byOwner ? 100 : 10) { home in
+      if byOwner { try await home.limit(owner: "/bob", to: 10) }
+      try await home.put("present", 3, by: Self.bob)
+      for name in ["a", "b"] { try await home.addItem(name, 2, by: Self.bob) }
+      #expect(try await home.refusingLimit(7) == nil)
+      #expect(try await home.refusingLimit(8) == (byOwner ? "/bob" : "/home"))
+      #expect(try await home.usableSize() == 7)
+      #expect(try await home.items() == ["a", "b"] && home.searchCount == 0)
+      #expect(try await !home.upload(8, announcing: 8))
+      #expect(try await home.upload(7, announcing: 7))
+      #expect(try await home.usableSize() == 0)
+      try await home.discard("new", by: Self.bob)
+      #expect(try await home.usableSize() == 7)
+    }
+  }
+
+  @Test("A question names the limit whose trash is not enough, and applies only the owner's quota that will count")
+  func questionWithSeveralLimits() async throws {
+    try await Home.with(limit: 10) { home in
+      let owner = home.filesystem.asOwner
+      try await home.addItem("item", 8, by: Self.ann)
+      for user in ["/bob", "/owner"] { try await home.limit(owner: user, to: 4) }
+      #expect(try await home.refusingLimit(5, keepsOwners: true) == "/bob")
+      #expect(try await home.refusingLimit(5, by: owner) == "/owner")
+      #expect(try await home.refusingLimit(5, keepsOwners: true, by: owner) == nil)
+      #expect(try await home.refusingLimit(11, keepsOwners: true, by: owner) == "/home")
+    }
+  }
+
+  @Test("A caller who cannot write a directory learns nothing about the trash in its quota")
+  func questionWithoutPermission() async throws {
+    try await Home.with(limit: 10) { home in
+      try await home.filesystem.makeDirectory("/home/ann", mode: 0o755, as: Self.ann)
+      try await home.addItem("ann/item", 6, by: Self.ann)
+      #expect(try await home.usableSize(in: "/home/ann", by: Self.ann) == 9)
+      #expect(try await home.usableSize(in: "/home/ann") == 3)
+      #expect(try await home.refusingLimit(10, in: "/home/ann", by: Self.ann) == "/home")
+      #expect(try await home.refusingLimit(10, in: "/home/ann") == nil)
+    }
+  }
+
+  @Test("A search that times out refuses only writes that exceed the whole limit")
+  func questionTimesOut() async throws {
+    try await Home.with(limit: 10) { home in
+      try await home.put("present", 8, by: Self.bob)
+      try await home.addItem("item", 1, by: Self.bob)
+      var questions = try await home.questions()
+      questions.timeout = .zero
+      try await questions.requireRoom(for: 10 * 4_096, keepsOwners: false)
+      await #expect(throws: FilesystemError.self) { try await questions.requireRoom(for: 40_961, keepsOwners: false) }
+    }
+  }
+
+  @Test("A question about more than the disk gets the error of a full disk")
+  func questionAboutDisk() async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      let info = try await filesystem.statFilesystem(.root, for: InProcessDomain.owner)
+      let questions = SpaceQuestions(keeper: filesystem.trashKeeper, info: info, caller: InProcessDomain.owner)
+      let error = await #expect(throws: FilesystemError.self) {
+        try await questions.requireRoom(for: .max, keepsOwners: false)
+      }
+      if case .sector(.diskFull)? = error {} else { Issue.record("\(String(describing: error))") }
+      #expect(try await questions.usableSpace() == (info.freeBytes, info.usedBytes))
+    }
   }
 
   // MARK: Writes from mounts

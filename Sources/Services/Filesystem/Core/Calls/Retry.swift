@@ -64,16 +64,18 @@ enum Retry {
     }
   }
 
-  /// Runs `body`, a commit, and runs it again while `makeRoom` returns true for its error.
+  /// Runs `body`, a commit, and runs it again while `makeRoom` returns true for its error. An error of
+  /// `makeRoom` replaces that of the commit.
   ///
   /// Retry here, because some callers do not retry, such as a long upload.
   static func withRoom<Value>(
-    _ body: () async throws(FilesystemError) -> Value, makeRoom: (FilesystemError) async -> Bool
+    _ body: () async throws(FilesystemError) -> Value, makeRoom: (FilesystemError) async throws(FilesystemError) -> Bool
   ) async throws(FilesystemError) -> Value {
     try await Self.sharingBudget { budget async throws(FilesystemError) in
-      try await Self.repeating(body) { error in
-        guard await makeRoom(error) else { return false }
-        return await budget.beginRetry()
+      while true {
+        do throws(FilesystemError) { return try await body() } catch {
+          guard try await makeRoom(error), await budget.beginRetry() else { throw error }
+        }
       }
     }
   }

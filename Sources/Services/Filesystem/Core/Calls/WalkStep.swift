@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Sectors
 internal import Transport
 
 /// One step of a walk through directories or files, such as a page or an entry.
@@ -9,9 +8,9 @@ internal import Transport
 enum WalkStep {
   /// Lets the event loop read its sockets if that is due. Raft's heartbeats and other calls arrive there.
   ///
-  /// - Throws: `busy` if the task is cancelled, so that a partial walk never looks complete.
+  /// - Throws: `taskStopped` if the task is cancelled, so that a partial walk never looks complete.
   static func begin() async throws(FilesystemError) {
     await LongWork.pauseIfNeeded()
-    if Task.isCancelled { throw .sector(.busy) }
+    if Task.isCancelled { throw .taskStopped }
   }
 }

@@ -9,7 +9,8 @@ internal import Trust
 ///
 /// A commit waits only while others of its caller are in flight, and only briefly: those may wait for a lease to end.
 final class CommitCombiner: Sendable {
-  private typealias Outcome = Result<CommitSuccess, SectorError>
+  /// Nil if each part must be sent alone.
+  private typealias Outcome = Result<CommitSuccess, SectorError>?
 
   /// The properties that all parts of a combined commit must have in common.
   private struct Key: Hashable, Sendable {
@@ -82,10 +83,10 @@ final class CommitCombiner: Sendable {
       defer { self.finish(key) }
       guard let batch = self.takeBatch(with: timer, key), !batch.waiters.isEmpty else { return try await send(commit) }
       outcome = await Call.batch(for: batch.calls, as: role) { () async -> Outcome in
-        // The cancellation of this task must not fail the other parts. After `busy`, each is sent alone.
-        if Task.isCancelled { return .failure(.busy) }
+        // The cancellation of this task must not fail the other parts.
+        if Task.isCancelled { return nil }
         do throws(SectorError) { return .success(try await send(batch.combined.commit)) } catch {
-          if case .unreachable = error, Task.isCancelled { return .failure(.busy) }
+          if case .unreachable = error, Task.isCancelled { return nil }
           return .failure(error)
         }
       }
@@ -93,7 +94,8 @@ final class CommitCombiner: Sendable {
     }
     // A follower may not have applied the commit, or the conflicting one, yet.
     if key.unconfirmedTerm == nil { ReadConfirmation.requireNewConfirmation() }
-    return part.isAnswered(by: outcome) ? try outcome.get() : try await send(commit)
+    guard let outcome, part.isAnswered(by: outcome) else { return try await send(commit) }
+    return try outcome.get()
   }
 
   private func enqueue(_ part: CombinedCommit, _ call: BatchedCall, _ key: Key, inFlightCountMax: Int) async -> Duty {

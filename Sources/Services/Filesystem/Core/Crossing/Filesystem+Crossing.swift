@@ -100,7 +100,7 @@ extension Filesystem {
     do throws(FilesystemError) {
       stored = try await self.commit(Edit.PreparedCommit(commit: commit, directories: []), of: step)
     } catch {
-      guard await self.hooks.makeRoom(for: commit, edit.effectiveRoomRequest, after: error, in: self) else {
+      guard try await self.hooks.makeRoom(for: commit, edit.effectiveRoomRequest, after: error, in: self) else {
         throw error
       }
       // Making room may have changed the directory. Begin again, so that a conflict leaves no marks behind.

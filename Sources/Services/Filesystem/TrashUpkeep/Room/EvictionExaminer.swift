@@ -27,6 +27,8 @@ struct EvictionExaminer: Sendable {
     case moved
     /// This write must spare it, but the writer's next one may take it.
     case protected
+    /// The deadline has passed before all its contents were read.
+    case late
     /// It was restored or deleted, is out of the write's reach, or cannot be deleted early.
     case unusable
   }
@@ -52,7 +54,6 @@ struct EvictionExaminer: Sendable {
   }
 
   /// - Parameter checksRights: whether to find out if the writer could delete the item, even if the reach ignores that.
-  /// - Throws: also after the deadline.
   mutating func examine(_ location: TrashItemLocation, checksRights: Bool) async throws(FilesystemError) -> Outcome {
     let (writer, dependsOnRights): (TreePath?, Bool) = (self.request.writer, self.request.reach == .deletableItems)
     if self.lastDirectory?.names != location.directory {
@@ -64,7 +65,7 @@ struct EvictionExaminer: Sendable {
     else { return .unusable }
     var contents: Contents = Contents(isDeletable: writer != nil && (checksRights || dependsOnRights))
     guard try await self.collect(entry, in: directory, into: &contents) else {
-      return contents.isProtected ? .protected : .unusable
+      return contents.isProtected ? .protected : .now < self.deadline ? .unusable : .late
     }
     var facts: RoomRequest.ItemFacts = .init(
       isOwn: contents.files.values.allSatisfy { $0.inode.owner == writer }, isDeletable: contents.isDeletable)
@@ -75,12 +76,12 @@ struct EvictionExaminer: Sendable {
     return .present(Item(location: location, entry: entry, directory: directory.state), contents)
   }
 
-  /// Adds an entry with everything below it. Returns whether all of that may be deleted.
+  /// Adds an entry with everything below it. Returns whether all of that was read in time, and may be deleted.
   private func collect(_ entry: DirectoryEntry, in directory: VisitedDirectory, into contents: inout Contents)
     async throws(FilesystemError) -> Bool
   {
     await LongWork.pauseIfNeeded()
-    guard .now < self.deadline else { throw .sector(.busy) }
+    guard .now < self.deadline else { return false }
     contents.isProtected = self.request.protectedFiles.contains(entry.fileID)
     guard !contents.isProtected, directory.names.count < EvictionSearch.depthMax, entry.type != .credential,
       contents.files.count < Self.inodesPerItemMax, let record = try await self.filesystem.newestRecord(entry.fileID)

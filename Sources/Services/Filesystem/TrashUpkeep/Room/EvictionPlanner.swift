@@ -19,6 +19,13 @@ struct EvictionPlanner: Sendable {
     var freed: Freed = [:]
   }
 
+  /// The bytes that deleting items would free.
+  struct Count: Sendable {
+    let byteCount: UInt64
+    /// False if there may be more items than were examined.
+    let isComplete: Bool
+  }
+
   /// The names of a file with several names that were found so far.
   private struct LinkedFile: Sendable {
     var directories: [FileID] = []
@@ -48,6 +55,9 @@ struct EvictionPlanner: Sendable {
   private let whole: Shortage
   private var remainingTime: Duration
   private var hasSkippedProtectedItem: Bool = false
+  private var hasSkippedMovedItem: Bool = false
+  /// The first failure that has hidden items which a later plan may use.
+  private var failure: FilesystemError?
   /// Whether to count open files as if they were closed, for an estimate that deletes nothing.
   var ignoresOpenings: Bool = false
 
@@ -62,6 +72,7 @@ struct EvictionPlanner: Sendable {
   ///
   /// - Parameter piece: the shortage of one commit of an upload. After a plan for the whole upload, the next plans
   ///   cover only that, so that the work does not grow with the square of the upload's length.
+  /// - Throws: also if the items are not enough, and a failure has hidden other items.
   mutating func plan(piece: Shortage? = nil) async throws(FilesystemError) -> [Step]? {
     let key: RoomSearches.Key = RoomSearches.Key(
       generation: self.maker.generation, writer: self.request.writer, spaces: Set(self.whole.missing.keys))
@@ -72,21 +83,53 @@ struct EvictionPlanner: Sendable {
       if self.request.isOptional, found.candidates[reach]?.isComplete == true { return nil }
     }
     if self.searches.hasFailed(key, reach, self.whole) { return nil }
+    var search: EvictionSearch = EvictionSearch(self.maker, for: self.whole, writer: self.request.writer)
     var found: RoomSearches.Found = try await self.searches.search { () async throws(FilesystemError) in
-      var search: EvictionSearch = EvictionSearch(self.maker, for: self.whole, writer: self.request.writer)
-      return try await search.run()
+      try await search.run()
     }
+    self.failure = search.failure
     defer { self.searches.keep(found, for: key) }
     if let steps = try await self.choose(from: &found, isKept: false, piece: nil) { return steps }
+    if let failure { throw failure }
     if !self.hasSkippedProtectedItem { self.searches.noteFailure(key, reach, self.whole, after: .now - start) }
     return nil
   }
 
-  /// Drops the candidates that turn out to be useless. `isKept` means that they are from an earlier search.
+  /// Counts the items that would reduce the shortage. Searches anew, and leaves nothing behind for other plans.
+  mutating func count() async throws(FilesystemError) -> Count {
+    var search: EvictionSearch = EvictionSearch(self.maker, for: self.whole, writer: self.request.writer)
+    var candidates: EvictionCandidates = try await search.run()[self.request.reach] ?? EvictionCandidates()
+    let hasFoundAll: Bool = !search.isLate && search.failure == nil && candidates.isComplete
+    if !hasFoundAll {
+      // In a large tree, users still expect their latest deletions to count.
+      for item in self.searches.newItems { candidates.collect(item) }
+      candidates.finishSearch()
+    }
+    self.ignoresOpenings = true
+    let rest: Shortage = try await self.examine(&candidates, isKept: false, piece: nil).shortage
+    return Count(
+      byteCount: self.whole.missing.reduce(0) { $0 + ($1.value - (rest.missing[$1.key] ?? 0)) },
+      isComplete: hasFoundAll && self.failure == nil && !self.hasSkippedMovedItem && self.remainingTime > .zero)
+  }
+
+  /// `isKept` means that the candidates are from an earlier search.
   private mutating func choose(from found: inout RoomSearches.Found, isKept: Bool, piece: Shortage?)
     async throws(FilesystemError) -> [Step]?
   {
     var candidates: EvictionCandidates = found.candidates.removeValue(forKey: self.request.reach) ?? .init()
+    defer { found.candidates[self.request.reach] = candidates }
+    let attempt: Attempt = try await self.examine(&candidates, isKept: isKept, piece: piece)
+    guard attempt.shortage.isEmpty else { return nil }
+    if !self.ignoresOpenings, let upload = self.request.upload, upload.remainingByteCount > 0 {
+      candidates.coveredUploads.insert(upload.file)
+    }
+    return attempt.steps
+  }
+
+  /// Examines the oldest candidates until they end the shortage. Drops those that turn out to be useless.
+  private mutating func examine(_ candidates: inout EvictionCandidates, isKept: Bool, piece: Shortage?)
+    async throws(FilesystemError) -> Attempt
+  {
     let isCovered: Bool = self.request.upload.map { candidates.coveredUploads.contains($0.file) } ?? false
     let deadline: ContinuousClock.Instant = .now + self.remainingTime
     var attempt: Attempt = Attempt(
@@ -94,20 +137,26 @@ struct EvictionPlanner: Sendable {
       examiner: EvictionExaminer(self.maker.filesystem, for: self.request, until: deadline), quotas: .init(self.maker))
     defer {
       for item in attempt.retained.reversed() where !attempt.useless.contains(item) { candidates.insert(item) }
-      (found.candidates[self.request.reach], self.remainingTime) = (candidates, deadline - .now)
+      self.remainingTime = deadline - .now
     }
     let checksRights: Bool = self.whole.missing.keys.contains(where: \.isOwnerQuota)
     while !attempt.shortage.isEmpty, .now < deadline, let location = candidates.takeOldest() {
       guard attempt.examined.insert(location).inserted else { continue }
       await LongWork.pauseIfNeeded()
-      switch try? await attempt.examiner.examine(location, checksRights: checksRights) {
+      var outcome: EvictionExaminer.Outcome?
+      do { outcome = try await attempt.examiner.examine(location, checksRights: checksRights) } catch {
+        self.skip(after: error)
+      }
+      switch outcome {
       case .unusable?: break
       // The item may still be the oldest, and only a search can find it.
-      case .moved?: if isKept { candidates.discard() }
+      case .moved?:
+        self.hasSkippedMovedItem = true
+        if isKept { candidates.discard() }
       case .protected?:
         self.hasSkippedProtectedItem = true
         attempt.retained.append(location)
-      case nil: attempt.retained.append(location)
+      case .late?, nil: attempt.retained.append(location)
       case .present(let item, let contents)?:
         // One user's quota must not cost the files of another.
         guard contents.files.values.allSatisfy({ self.whole.concerns(owner: $0.inode.owner) }) else { continue }
@@ -116,17 +165,20 @@ struct EvictionPlanner: Sendable {
         if try await !self.add(item, contents, to: &attempt) { attempt.useless.insert(location) }
       }
     }
-    guard attempt.shortage.isEmpty else { return nil }
-    if !self.ignoresOpenings, let upload = self.request.upload, upload.remainingByteCount > 0 {
-      candidates.coveredUploads.insert(upload.file)
-    }
-    return attempt.steps
+    return attempt
+  }
+
+  /// The other items may still be enough.
+  private mutating func skip(after error: FilesystemError) {
+    if !error.rulesOutDeleting { self.failure = self.failure ?? error }
   }
 
   /// Adds a step for an item if deleting it reduces the shortage.
   ///
   /// - Returns: false if the item cannot help a later plan either.
-  private func add(_ item: EvictionExaminer.Item, _ contents: EvictionExaminer.Contents, to attempt: inout Attempt)
+  private mutating func add(
+    _ item: EvictionExaminer.Item, _ contents: EvictionExaminer.Contents, to attempt: inout Attempt
+  )
     async throws(FilesystemError) -> Bool
   {
     let files: [FileID] = Array(contents.files.keys)
@@ -138,9 +190,14 @@ struct EvictionPlanner: Sendable {
       var linked: LinkedFile = attempt.linkedFiles[file] ?? LinkedFile()
       linked.directories += names.directories
       if !contents.isDeletable { linked.isDeletable = false }
-      // An item stays if the effect is unknown, as for a file with another name outside this node's home.
-      guard var freed = try? await self.freed(of: names.inode, linked, isOpen: !closed.contains(file), &attempt.quotas)
-      else { return true }
+      var freed: Freed
+      do {
+        freed = try await self.freed(of: names.inode, linked, isOpen: !closed.contains(file), &attempt.quotas)
+      } catch {
+        // An item stays if the effect is unknown, as for a file with another name outside this node's home.
+        self.skip(after: error)
+        return true
+      }
       freed = freed.filter { !linked.countedSpaces.contains($0.key) && (linked.isDeletable || !$0.key.isOwnerQuota) }
       if self.whole.isReduced(by: freed) { mayHelp = true }
       if attempt.shortage.isReduced(by: freed) {

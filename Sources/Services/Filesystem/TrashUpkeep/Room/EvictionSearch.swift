@@ -16,6 +16,10 @@ struct EvictionSearch: Sendable {
   private let writer: TreePath?
   private let deadline: ContinuousClock.Instant
   private var candidates: [RoomRequest.Reach: EvictionCandidates] = [:]
+  /// The first failure that has hidden items which a later search may find.
+  private(set) var failure: FilesystemError?
+
+  var isLate: Bool { .now >= self.deadline }
 
   static let depthMax: Int = TreePath.byteCountMax / 2
 
@@ -64,11 +68,12 @@ struct EvictionSearch: Sendable {
         let batch: EntryBatch = await EntryBatch(
           reading: Array(items[start...].prefix(EntryBatch.entryCountMax)), of: page.known.record, verifies: false,
           in: self.filesystem)
-        // Skip entries that are damaged or unreachable: they cannot be deleted.
-        for item in batch.items { try? await self.collect(item.entry, item.record, in: directory) }
+        for item in batch.items {
+          do { try await self.collect(item.entry, item.record, in: directory) } catch { self.skip(after: error) }
+        }
       }
       try await self.searchSubdirectories(among: entries, of: directory)
-      if .now >= self.deadline { return }
+      if self.isLate { return }
     }
   }
 
@@ -84,16 +89,21 @@ struct EvictionSearch: Sendable {
   {
     for entry in entries where entry.type == .directory && !entry.name.isInTrash && .now < self.deadline {
       try await WalkStep.begin()
-      try? await self.enter(entry, from: directory)
+      do { try await self.enter(entry, from: directory) } catch { self.skip(after: error) }
     }
   }
 
-  private mutating func enter(_ entry: DirectoryEntry, from parent: VisitedDirectory) async throws {
+  /// The other entries may still be enough.
+  private mutating func skip(after error: FilesystemError) {
+    if !error.rulesOutDeleting { self.failure = self.failure ?? error }
+  }
+
+  private mutating func enter(_ entry: DirectoryEntry, from parent: VisitedDirectory) async throws(FilesystemError) {
     guard try await !StagingMark.isStagingDirectory(entry, in: self.filesystem),
       let directory = try await parent.enter(entry, in: self.filesystem)
     else { return }
     if directory.attributes.servedByGeneration != nil {
-      let path: TreePath = try TreePath(self.filesystem.home.path.components + directory.names)
+      guard let path = try? TreePath(self.filesystem.home.path.components + directory.names) else { return }
       let nodes: [KnownProcess] = await self.filesystem.processes(in: path, entry.fileID)
       if nodes.contains(where: { $0.services.contains(.filesystem) }) {
         guard await self.filesystem.gatewayFallback.isNeeded(at: entry.fileID, nodes: nodes) else { return }

@@ -30,14 +30,20 @@ struct RoomMaker: Sendable {
   /// Nil unless this node stores that generation.
   var replica: SectorCluster? { self.filesystem.role.replica(of: self.generation) }
   /// Only a member knows whether its cluster has never had a trash.
-  var mayFindItems: Bool { self.replica == nil || self.keeper.ledger.record != nil }
+  var mayFindItems: Bool {
+    get throws(FilesystemError) { self.replica == nil ? true : try self.keeper.ledger.record != nil }
+  }
   private var leader: SectorCluster? { self.replica.flatMap { $0.isLeading ? $0 : nil } }
   private var freeDiskByteCount: UInt64? { self.leader.map { VolumeUsage($0.status()).freeBytes } }
 
   /// Makes room for a commit that was refused. Returns whether to retry it.
   ///
   /// Under a new leader, this waits for up to one lease, because deleting a file that may be open frees nothing.
-  func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError) async -> Bool {
+  ///
+  /// - Throws: the failure that has kept this node from making room. Returns false only if the refusal stands.
+  func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError) async throws(FilesystemError)
+    -> Bool
+  {
     let quota: ExceededQuota?
     switch error {
     case .sector(.quotaExceeded(let exceeded)): quota = exceeded
@@ -47,21 +53,44 @@ struct RoomMaker: Sendable {
       quota = nil
     default: return false
     }
-    guard request.reach != .nothing, self.mayFindItems else { return false }
+    guard request.reach != .nothing, try self.mayFindItems else { return false }
     // A leader with a full disk hands over. Do not forward deletions then, because the new leader may have room.
-    return await Call.worker(forwarding: quota == nil ? .never : .commits) {
+    let result: Result<Bool, FilesystemError> = await Call.worker(forwarding: quota == nil ? .never : .commits) {
       let deadline: ContinuousClock.Instant = .now + LockLimits.lease + .seconds(2)
       repeat {
-        do throws(FilesystemError) { return try await self.makeRoom(for: commit, request, exceeding: quota) } catch {
-          guard error == .contended else { return false }
+        do throws(FilesystemError) {
+          return .success(try await self.makeRoom(for: commit, request, exceeding: quota))
+        } catch {
+          guard error.isConflictWhileMakingRoom else { return .failure(error) }
         }
       } while (try? await Task.sleep(for: Self.newLeaderPause)) != nil && .now < deadline
+      return .failure(Task.isCancelled ? .taskStopped : .contended)
+    }
+    switch result {
+    case .success(let fits): return fits
+    // The commit's own retry finds the new leader.
+    case .failure(.sector(.notLeader)), .failure(.sector(.leadershipLost)): return true
+    // Another cluster's outage must not block a save. If the smaller change does not fit either, it gets the cause.
+    case .failure(.sector(.unreachable)) where request.isOptional,
+      .failure(.parentUnreachable) where request.isOptional:
+      return false
+    case .failure(let cause):
+      guard cause.rulesOutDeleting else { throw cause }
       return false
     }
   }
 
+  /// Counts the bytes that writes could displace in a space, until they reach a number. Deletes nothing.
+  func countTrash(in space: Shortage.Space, upTo byteCount: UInt64, for request: RoomRequest)
+    async throws(FilesystemError) -> EvictionPlanner.Count
+  {
+    guard byteCount > 0, try self.mayFindItems else { return EvictionPlanner.Count(byteCount: 0, isComplete: true) }
+    var planner: EvictionPlanner = EvictionPlanner(self, request, Shortage(space, missing: byteCount))
+    return try await planner.count()
+  }
+
   /// Makes room for one commit if the disk has refused changes of other processes, whose writers are unknown here.
-  func makeRoomForUnknownWriters() async {
+  func makeRoomForUnknownWriters() async throws(FilesystemError) {
     let monitor = self.keeper.state.fullDisk
     guard let replica, monitor.hasUnhandledRefusals(of: replica) else { return }
     // A refusal may still be on its way to a writer in this process.
@@ -70,7 +99,7 @@ struct RoomMaker: Sendable {
     defer { monitor.noteRefusalsHandled(of: replica) }
     let demand = SpaceDemand(diskByteCount: self.diskByteCount(for: Upload.bufferByteCount))
     let request: RoomRequest = RoomRequest(writer: nil, reach: .allItems)
-    _ = try? await self.evict(for: demand, of: demand, QuotaLookup(self), request, exceeding: nil)
+    _ = try await self.evict(for: demand, of: demand, QuotaLookup(self), request, exceeding: nil)
   }
 
   /// - Parameter quota: the limit that has refused the commit; nil for the disk.
@@ -121,8 +150,8 @@ struct RoomMaker: Sendable {
     let searches = self.keeper.state.roomSearches
     let space: Shortage.Space = quota.map { .quota($0.scope) } ?? .disk
     if let replica, replica.freeze != .open { return false }
-    guard !Task.isCancelled, await searches.lock(space, in: self.generation) else { return false }
-    defer { searches.unlock(space, in: self.generation) }
+    try await searches.lock(.space(space, self.generation))
+    defer { searches.unlock(.space(space, self.generation)) }
     // Another change may have made room meanwhile.
     let piece: Shortage = try await self.shortage(for: demand, quotas)
     if piece.isEmpty { return true }
@@ -131,13 +160,16 @@ struct RoomMaker: Sendable {
     var planner = EvictionPlanner(self, request, total)
     guard let steps = try await planner.plan(piece: piece) else { return false }
     var itemCount = 0
-    let fits: Bool? = try? await self.perform(steps, until: demand, quotas, deletedCount: &itemCount)
+    let fits: Result<Bool, FilesystemError>
+    do { fits = .success(try await self.perform(steps, until: demand, quotas, deletedCount: &itemCount)) } catch {
+      fits = .failure(error)
+    }
     if itemCount > 0 {
       let deletion = EarlyDeletion(itemCount: itemCount, limit: quota?.path, writer: request.writer)
       await self.keeper.state.earlyDeletions.add(deletion, in: self.filesystem)
       await self.keeper.ledger.requestScan()
     }
-    return fits ?? false
+    return try fits.get()
   }
 
   /// Deletes the items of a plan until a demand fits. Returns whether it fits.
@@ -206,5 +238,24 @@ struct RoomMaker: Sendable {
   func ask<Value>(_ body: (any Volume) async throws(SectorError) -> Value) async throws(FilesystemError) -> Value {
     let volume: any Volume = try await self.filesystem.volumes.volume(of: self.generation)
     do { return try await body(volume) } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+  }
+}
+
+extension FilesystemError {
+  /// Whether this node cannot delete an item, however often it tries: the item is damaged or closed to the node, or the
+  /// deletion itself has no room. The writer gets the error of the full quota or disk, and learns nothing of the item.
+  var rulesOutDeleting: Bool {
+    switch self {
+    case .permissionDenied, .noKey, .newerFormat, .sector(.integrity), .sector(.invalidRecord): true
+    default: self.mayBeCausedByKeeping
+    }
+  }
+
+  /// These errors name files in the trash, so the writer must not get them.
+  fileprivate var isConflictWhileMakingRoom: Bool {
+    switch self {
+    case .notFound, .keyOutdated, .keyStandsElsewhere: true
+    default: self.isConflict
+    }
   }
 }

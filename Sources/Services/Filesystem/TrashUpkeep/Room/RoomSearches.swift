@@ -41,6 +41,20 @@ final class RoomSearches: Sendable {
     let expiry: ContinuousClock.Instant
   }
 
+  private struct TrashCount: Sendable {
+    let byteCount: UInt64
+    /// The quota's use at that time.
+    let used: UInt64
+    let expiry: ContinuousClock.Instant
+  }
+
+  enum Lock: Hashable, Sendable {
+    /// One change at a time makes room in a space.
+    case space(Shortage.Space, Generation)
+    /// One question of a caller at a time searches the trash.
+    case questions(TreePath?)
+  }
+
   /// Until a result expires, a write can miss items that another node has moved to the trash.
   private static let resultLifetimeMin: Duration = .seconds(60)
   /// How long the result of a slow search is kept, as a multiple of the time that the search has taken.
@@ -55,9 +69,11 @@ final class RoomSearches: Sendable {
   /// How long a failure is cached, as a multiple of the time that the search has taken.
   private static let lifetimeToSearchRatio: Int = 5
   private static let failureCountMax: Int = 256
+  private static let trashCountLifetime: Duration = .seconds(5)
   private static let pollInterval: Duration = .milliseconds(20)
 
-  private let lockedSpaces: Mutex<[Generation: Set<Shortage.Space>]> = Mutex([:])
+  private let locks: Mutex<Set<Lock>> = Mutex([])
+  private let trashCounts: Mutex<[Key: TrashCount]> = Mutex([:])
   private let failures: Mutex<[Failure]> = Mutex([])
   private let kept: Mutex<Kept> = Mutex(Kept())
   private let searchCount: Atomic<UInt64> = Atomic(0)
@@ -108,6 +124,8 @@ final class RoomSearches: Sendable {
     }
   }
 
+  var newItems: [TrashItemLocation] { self.kept.withLock { Array($0.newItems) } }
+
   func noteNewItem(_ item: TrashItemLocation) {
     self.kept.withLock { kept in
       if kept.newItems.count >= Self.keptPerReachMax { kept.newItems.removeFirst() }
@@ -118,16 +136,29 @@ final class RoomSearches: Sendable {
 
   // MARK: Locks
 
-  /// Waits until no other change makes room in a space. Returns false if the task was cancelled.
-  func lock(_ space: Shortage.Space, in generation: Generation) async -> Bool {
-    while !self.lockedSpaces.withLock({ $0[generation, default: []].insert(space).inserted }) {
-      guard (try? await Task.sleep(for: Self.pollInterval)) != nil else { return false }
+  /// - Throws: `taskStopped` if the task is cancelled.
+  func lock(_ lock: Lock) async throws(FilesystemError) {
+    while !Task.isCancelled {
+      if self.locks.withLock({ $0.insert(lock).inserted }) { return }
+      try? await Task.sleep(for: Self.pollInterval)
     }
-    return true
+    throw .taskStopped
   }
 
-  func unlock(_ space: Shortage.Space, in generation: Generation) {
-    self.lockedSpaces.withLock { _ = $0[generation]?.remove(space) }
+  func unlock(_ lock: Lock) { self.locks.withLock { _ = $0.remove(lock) } }
+
+  // MARK: Counts
+
+  /// A recent count of a quota's trash, unless the quota's use has changed since.
+  func trashByteCount(for key: Key, used: UInt64) -> UInt64? {
+    self.trashCounts.withLock { $0[key] }.flatMap { $0.used == used && .now < $0.expiry ? $0.byteCount : nil }
+  }
+
+  func noteTrashByteCount(_ byteCount: UInt64, for key: Key, used: UInt64) {
+    self.trashCounts.withLock { counts in
+      if counts.count >= Self.resultCountMax { counts = [:] }
+      counts[key] = TrashCount(byteCount: byteCount, used: used, expiry: .now + Self.trashCountLifetime)
+    }
   }
 
   // MARK: Failures
@@ -150,5 +181,8 @@ final class RoomSearches: Sendable {
   }
 
   /// Allows new searches at once, because this process has changed the trash.
-  func forgetFailures() { self.failures.withLock { $0 = [] } }
+  func forgetFailuresAndCounts() {
+    self.failures.withLock { $0 = [] }
+    self.trashCounts.withLock { $0 = [:] }
+  }
 }

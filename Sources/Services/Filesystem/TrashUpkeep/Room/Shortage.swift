@@ -35,3 +35,7 @@ struct Shortage: Hashable, Sendable {
     self.missing.keys.contains { if case .quota(.owner(let limited)) = $0 { limited == owner.bytes } else { true } }
   }
 }
+
+extension Shortage {
+  init(_ space: Space, missing byteCount: UInt64) { self.set(space, missing: Int128(byteCount)) }
+}
