@@ -30,12 +30,11 @@ struct WebSite: Sendable {
   let rcloneGuard: RcloneGuard = RcloneGuard()
   let failedUploadGuard: FailedUploadGuard = FailedUploadGuard()
   let names: NameLookup
-  let freeSpace: FreeSpace
 
   init(trees: WebTrees, profileDirectory: String, start: WebPath, isReadOnly: Bool, jobs: Jobs) {
     (self.client, self.trees) = (trees.client, trees)
     (self.startPath, self.isReadOnly, self.jobs) = (start, isReadOnly, jobs)
-    (self.names, self.freeSpace) = (NameLookup(trees.client), FreeSpace(trees.client))
+    self.names = NameLookup(trees.client)
     self.formerFiles = FormerFiles(interrupted: InterruptedSaves(trees.client.profile, in: profileDirectory))
     self.domainStatusCache = DomainStatusCache(trees.client, profileDirectory)
   }

@@ -78,7 +78,7 @@ struct QuotaCommandTests {
       btrpc rm /limited-trash/removed
       cat large large large > larger
       (! btrpc put larger /limited-trash/larger 2> error)
-      grep --quiet 'more than the whole limit of 3.0MB for /limited-trash' error
+      grep --quiet 'the limit of 3.0MB for /limited-trash is too small' error
       btrpc trash restore /limited-trash/removed
       btrpc cat /limited-trash/removed | cmp - large
       btrpc quota set /limited-trash off

@@ -396,13 +396,37 @@ extension FileOperations {
 
   /// Used and free space of the generation that a path belongs to.
   public func statFilesystem(_ path: String = "/") async throws -> FilesystemStatus {
-    let path = try self.treePath(path)
-    let response = try await self.perform(Blocktree_V1_StatFilesystemRequest.with { $0.path = path })
-    guard case .filesystem(let status) = response.result else { throw BlocktreeError.malformedAnswer("filesystem") }
-    return FilesystemStatus(status)
+    FilesystemStatus(try await self.askAboutSpace(at: path) { _ in })
+  }
+
+  /// Throws the error of a quota or a full disk if files of this total size cannot fit a directory, even by displacing
+  /// the trash. Reserves nothing.
+  ///
+  /// - Parameter keepsOwners: whether the files get other owners, if the caller may give files away.
+  package func requireSpace(for byteCount: UInt64, in directory: String, keepsOwners: Bool = false) async throws {
+    _ = try await self.askAboutSpace(at: directory) { ($0.plannedBytes, $0.keepsOwners) = (byteCount, keepsOwners) }
+  }
+
+  /// Estimates the bytes that the caller can still store in a directory, and the bytes in use. The trash that a write
+  /// would displace counts as free.
+  package func usableSpace(at directory: String) async throws -> (usableByteCount: UInt64, liveByteCount: UInt64) {
+    let response: Blocktree_V1_StatFilesystemResponse = try await self.askAboutSpace(at: directory) {
+      $0.countsUsableBytes = true
+    }
+    return (response.usableBytes, response.liveBytes)
   }
 
   // MARK: Helpers
+
+  private func askAboutSpace(at path: String, _ fill: (inout Blocktree_V1_StatFilesystemRequest) -> Void) async throws
+    -> Blocktree_V1_StatFilesystemResponse
+  {
+    var request: Blocktree_V1_StatFilesystemRequest = .with(fill)
+    request.path = try self.treePath(path)
+    let response: FileResponse = try await self.perform(request)
+    guard case .filesystem(let status) = response.result else { throw BlocktreeError.malformedAnswer("filesystem") }
+    return status
+  }
 
   private func perform(_ call: some FileCall) async throws -> FileResponse {
     try await self.perform(FileRequest(call: call))

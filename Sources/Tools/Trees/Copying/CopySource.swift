@@ -29,7 +29,14 @@ extension CopySource {
       name: path.name ?? "", dataByteCount: info.type == .file ? info.size - min(info.holeByteCount, info.size) : 0)
     guard info.type == .directory else { return }
     self.entries = {
-      try await client.visibleEntries(of: path).map { CopySource($0.path, $0.info, client) }
+      var entries: [CopySource] = []
+      // The copy cannot read the files in a private directory.
+      do {
+        for try await entry in client.list(path.text, includesInfo: true) {
+          if let info = entry.info { entries.append(CopySource(path.appending(entry.name), info, client)) }
+        }
+      } catch let error as BlocktreeError where error.reason == .permissionDenied {}
+      return entries
     }
   }
 
@@ -66,7 +73,7 @@ extension CopySource {
   /// The entries of a directory, from a list of all files below it.
   ///
   /// - Parameter depth: the number of names in the directory's own path.
-  static func entries(of files: [CopyQuotas.ListedFile], depth: Int) -> [CopySource] {
+  static func entries(of files: [PlannedCopy.ListedFile], depth: Int) -> [CopySource] {
     // Strings are equal in any Unicode form, so the keys are bytes.
     Dictionary(grouping: files.filter { $0.names.count > depth }) { Array($0.names[depth].utf8) }.map { name, files in
       let size: UInt64? = files.first { $0.names.count == depth + 1 }?.byteCount
@@ -74,21 +81,5 @@ extension CopySource {
       if size == nil { source.entries = { Self.entries(of: files, depth: depth + 1) } }
       return source
     }
-  }
-}
-
-extension Client {
-  /// The entries of a directory whose details the caller may see; none if the directory is private.
-  func visibleEntries(of directory: RemotePath, countMax: Int = .max) async throws -> [(
-    path: RemotePath, info: FileInfo
-  )] {
-    var entries: [(path: RemotePath, info: FileInfo)] = []
-    do {
-      for try await entry in self.list(directory.text, includesInfo: true) {
-        if let info = entry.info { entries.append((directory.appending(entry.name), info)) }
-        if entries.count >= countMax { break }
-      }
-    } catch let error as BlocktreeError where error.reason == .permissionDenied {}
-    return entries
   }
 }

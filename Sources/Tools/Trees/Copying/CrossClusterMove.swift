@@ -135,7 +135,7 @@ package struct CrossClusterMove: Sendable {
     let shares = try await CopiedShares(self.client, isMove: true, to: destination)
     if original.type == .directory, self.copiesEntries {
       try await shares.requireMovable(source, to: destination, acceptsReaders: acceptsReaders)
-      try await CopyQuotas(at: [destination, destination.parent], self.client)?
+      try await PlannedCopy(at: [destination, destination.parent], self.client)?
         .requireSpace(for: [(source, destination)], conflicts: .avoid, isMove: true)
     }
     var copied: [CopiedOriginal] = []

@@ -7,7 +7,7 @@ internal import Trust
 /// Copies files and trees within the domain. One task walks the trees, and several others copy files.
 ///
 /// The copies belong to the caller, and are never more open than the originals; see `EntryCopier`, `CopiedShares`
-/// and `ShareBoundary`. If a file fails, the copy reports it and continues. ``CopyQuotas`` can refuse it as a whole.
+/// and `ShareBoundary`. If a file fails, the copy reports it and continues. ``PlannedCopy`` can refuse it as a whole.
 package struct TreeCopy: Sendable {
   package enum Event: Sendable {
     case transferred(byteCount: UInt64)
@@ -113,9 +113,9 @@ package struct TreeCopy: Sendable {
   /// The node itself refuses a single file that cannot fit.
   private func requireSpace(for tops: [Item]) async throws {
     guard let first = tops.first?.destination, tops.count > 1 || tops.contains(where: \.isDirectory) else { return }
-    let conflicts: CopyQuotas.Conflicts =
+    let conflicts: PlannedCopy.Conflicts =
       !self.mergesDirectories ? .avoid : self.replacesFiles ? .replace : .replaceOrSkip
-    try await CopyQuotas(at: [tops.count == 1 ? first : nil, first.parent], self.client)?.requireSpace(
+    try await PlannedCopy(at: [tops.count == 1 ? first : nil, first.parent], self.client)?.requireSpace(
       for: tops.map { ($0.source, $0.destination) }, conflicts: conflicts)
   }
 

@@ -61,8 +61,6 @@ package struct UploadCopy: Sendable {
     }
   }
 
-  /// A process stores larger files in several commits.
-  private static let singleCommitByteCountMax = 2 << 20
   /// A process refuses further names for a file.
   private static let linkCountMax: Int = 1000
 
@@ -121,8 +119,8 @@ package struct UploadCopy: Sendable {
       isMounted: self.isMounted, replacesByName: { self.replacesByName($0) })
   }
 
-  /// Throws the error of a quota that the total of the copy cannot fit.
-  package func requireSpace(for pairs: [Pair], in quotas: CopyQuotas) async throws {
+  /// Throws the node's refusal if the total of the copy cannot fit.
+  package func requireSpace(for pairs: [Pair], in plan: PlannedCopy) async throws {
     var sources: [(source: CopySource, destination: RemotePath)] = []
     for pair in pairs {
       let source: CopySource? = try await CopySource.local(
@@ -131,7 +129,7 @@ package struct UploadCopy: Sendable {
     }
     // The node itself refuses a single file that cannot fit.
     guard sources.count > 1 || sources.first?.source.entries != nil else { return }
-    try await quotas.requireSpace(for: sources, conflicts: self.selection.isUpdate ? .replaceOrSkip : .replace)
+    try await plan.requireSpace(for: sources, conflicts: self.selection.isUpdate ? .replaceOrSkip : .replace)
   }
 
   /// Copies the local path of each pair to its path in the domain.
@@ -525,7 +523,6 @@ package struct UploadCopy: Sendable {
         if let (item, content) = try await LocalFile.onThread({ try self.readSmall(item) }) {
           return try await self.copySmall(content, of: item, if: condition)
         }
-        try await self.requireSizeWithinLimits(item)
         let options = CopyOptions(keepsAttributes: self.keepsAttributes, progress: countBytes)
         var copied = try await self.client.uploadFile(
           fromFile: local, to: remote.text, options: options, takesName: self.replacesByName(item),
@@ -541,32 +538,6 @@ package struct UploadCopy: Sendable {
       throw error
     }
     try self.record(copied, of: item)
-  }
-
-  /// Refuses a file that is larger than a whole limit on space. This saves the transfer.
-  private func requireSizeWithinLimits(_ item: Item) async throws {
-    let size = item.description.size
-    guard item.description.kind == .file, !item.description.isSparse, size > Self.singleCommitByteCountMax,
-      let directory = item.remote.parent?.text,
-      let limits = try? await self.client.statFilesystem(directory).limits.filter({ $0.byteCountMax < size }),
-      !limits.isEmpty,
-      // Limits above a directory with its own cluster do not count the files in it.
-      try await self.client.stat(directory).servedByGeneration == nil
-    else { return }
-    let present = try? await self.client.stat(item.remote.text, followsLink: false)
-    guard present?.type != .symbolicLink else { return }
-    for limit in limits where !limit.isCounting {
-      let scope: String
-      switch limit.scope {
-      case .directory(let path): scope = path
-      // A replaced file may keep its owner, who has another limit.
-      case .owner where present != nil: continue
-      case .owner(let path): scope = "files of \(path)"
-      }
-      throw CommandFailure(
-        "\(item.remote): the file has \(Format.size(size))B, more than the whole limit of "
-          + "\(Format.size(limit.byteCountMax))B for \(scope); store it elsewhere, or ask for a higher limit")
-    }
   }
 
   private func replacesByName(_ item: Item) -> Bool { self.isRecursive && !item.pair.isDestinationExplicit }

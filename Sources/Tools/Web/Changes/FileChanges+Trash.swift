@@ -24,7 +24,6 @@ extension FileChanges {
 
   /// - Throws: the errors of the domain, unless they concern only one file in a directory.
   private func deleteFromTrash(_ file: TrashedFile, progress: Jobs.Progress) async throws {
-    defer { self.freeSpace.noteRemoval(in: WebPath(file.currentPath).parent ?? .root) }
     let deletion: TrashDeletion = TrashDeletion(self.client, taskCountMax: 16) { failure in
       guard (failure.error as? BlocktreeError)?.affectsOneFile == true else { throw failure }
       progress.add(failure: Self.namingOriginal(of: file, in: failure))

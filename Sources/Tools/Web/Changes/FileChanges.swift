@@ -29,7 +29,6 @@ struct FileChanges: Sendable {
   let names: NameLookup
   var locks: LockCheck
   let saves: ProgramSaves
-  let freeSpace: FreeSpace
   /// Whether the caller names existing files as they are stored. Another Unicode form is then another file.
   var hasStoredNames: Bool = false
 
@@ -121,9 +120,8 @@ struct FileChanges: Sendable {
     progress: Jobs.Progress? = nil
   ) async throws {
     let path: WebPath = try await self.source(path)
-    guard let parent = path.parent else { throw ChangeError.isRoot }
+    guard path.parent != nil else { throw ChangeError.isRoot }
     guard let info = try await self.client.statIfExists(path, followsLink: false) else { throw ChangeError.missing }
-    defer { self.freeSpace.noteRemoval(in: parent) }
     try await self.locks.during(DAVLocks.Change(to: path, changesName: true)) {
       await self.saves.prepareToVacate(path, by: info)
       if onlyEmptyFolder, info.type != .symbolicLink {
@@ -210,7 +208,7 @@ extension WebSite {
     return FileChanges(
       trees: WebTrees(client: client, note: self.trees.note), names: self.names,
       locks: LockCheck(table: self.locks, tokens: lockTokens, client: self.client),
-      saves: ProgramSaves(client: self.client, names: self.names, formerFiles: formerFiles), freeSpace: self.freeSpace)
+      saves: ProgramSaves(client: self.client, names: self.names, formerFiles: formerFiles))
   }
 }
 

@@ -76,13 +76,13 @@ struct Transfer: Sendable {
   /// Checks the total of a copy that takes several steps. A single step checks its own.
   private func requireSpace(for paths: [WebPath], in folder: RemotePath) async throws {
     guard self.kind == .copy, paths.count > 1 || self.choice == .replace,
-      let quotas = await CopyQuotas(at: [folder], self.site.client)
+      let plan = await PlannedCopy(at: [folder], self.site.client)
     else { return }
     let pairs: [(source: RemotePath, destination: RemotePath)] = paths.compactMap { path in
       guard let name = path.name, self.choice != .skip || self.takenNames?.contains(name) == false else { return nil }
       return (RemotePath(text: path.text), folder.appending(name))
     }
-    try await quotas.requireSpace(for: pairs, conflicts: self.choice == .replace ? .replace : .avoid)
+    try await plan.requireSpace(for: pairs, conflicts: self.choice == .replace ? .replace : .avoid)
   }
 
   private func transfer(_ paths: [WebPath], into folder: WebPath) async throws {

@@ -4,7 +4,7 @@ internal import BlocktreeClient
 internal import FoundationEssentials
 internal import Trees
 
-/// Refuses uploads that cannot fit a quota together, before the first of them displaces the trash.
+/// Asks the node whether uploads can fit a quota together, before the first of them displaces the trash.
 struct UploadTotal: Sendable {
   private static let listByteCountMax: Int = 4 << 20
   private static let depthMax: Int = 256
@@ -20,12 +20,12 @@ struct UploadTotal: Sendable {
     guard let sizes = try? JSONDecoder().decode([String: UInt64].self, from: json) else {
       throw UploadFailure.malformed
     }
-    let files: [CopyQuotas.ListedFile] = try sizes.map { encoded, size in
+    let files: [PlannedCopy.ListedFile] = try sizes.map { encoded, size in
       guard let path = WebPath(encoded: encoded), path.isAtOrBelow(self.directory), path.names.count <= Self.depthMax
       else { throw UploadFailure.malformed }
       return (Array(path.names.dropFirst(self.directory.names.count)), size)
     }
-    let quotas: CopyQuotas? = await CopyQuotas(at: [RemotePath(text: self.directory.text)], self.site.client)
-    do { try await quotas?.requireSpace(for: files) } catch { throw PathFailure.cause(of: error) }
+    let plan: PlannedCopy? = await PlannedCopy(at: [RemotePath(text: self.directory.text)], self.site.client)
+    do { try await plan?.requireSpace(for: files) } catch { throw PathFailure.cause(of: error) }
   }
 }

@@ -170,9 +170,9 @@ extension DAVSite {
   /// The properties of RFC 4331. Returned only on request, because they need another call.
   private func quotaProperty(_ name: XMLElement.Name, _ path: WebPath, _ info: FileInfo) async -> String? {
     guard info.type == .directory, name == .dav("quota-available-bytes") || name == .dav("quota-used-bytes"),
-      let counts = try? await self.site.freeSpace.byteCounts(at: path)
+      let counts = try? await self.site.client.usableSpace(at: path.text)
     else { return nil }
-    return "\(name == .dav("quota-used-bytes") ? counts.used : counts.free)"
+    return "\(name == .dav("quota-used-bytes") ? counts.liveByteCount : counts.usableByteCount)"
   }
 
   // MARK: Writing

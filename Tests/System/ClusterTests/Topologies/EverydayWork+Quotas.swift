@@ -72,6 +72,24 @@ extension EverydayWork {
     }
   }
 
+  /// `btrpc put -r` and WebDAV ask whether a write fits, and the answer counts the trash.
+  func quotaAnswersQuestions() async throws {
+    try await self.withQuota {
+      try await self.fill("live", kibibytes: 300)
+      try await self.fill("asked", kibibytes: 600)
+      try #require(try await self.ann.discard(self.path("asked")) != nil)
+      try await Self.with(self.folder) { work in
+        try await work.ann.requireSpace(for: 600 << 10, in: self.folder.path)
+        let error = await #expect(throws: BlocktreeError.self) {
+          try await work.ann.requireSpace(for: 800 << 10, in: self.folder.path)
+        }
+        #expect(error?.exceededSpaceLimit == .directory(self.folder.path), "\(String(describing: error))")
+        #expect((600 << 10...724 << 10).contains(try await work.ann.usableSpace(at: self.folder.path).usableByteCount))
+      }
+      #expect(try await self.trashItems("asked").count == 1)
+    }
+  }
+
   func quotaMakesRoom() async throws {
     try await self.withQuota {
       try await self.fill("deleted", kibibytes: 600)

@@ -3,7 +3,7 @@
 /// A feature that must work in every topology. The checks run in this order, in one folder, with different file names.
 enum TopologyCheck: CaseIterable {
   // These come first, because they need a folder without other files.
-  case quotaInFreeSpace, quotaList, quotaRefuses, savesAtQuota, quotaMakesRoom
+  case quotaInFreeSpace, quotaList, quotaRefuses, savesAtQuota, quotaAnswersQuestions, quotaMakesRoom
   case route, plainClient, clusterOfPath, webDAV
   case writes, renames, renameIntoSubfolder, hardLinks, symbolicLinks, trash, versions, emptiedAtQuota
   case removedOpenFile, replacedOpenFile, locks, watches, resumedWatches, leases
@@ -17,6 +17,7 @@ enum TopologyCheck: CaseIterable {
     case .quotaList: try await work.quotaList()
     case .quotaRefuses: try await work.quotaRefuses()
     case .savesAtQuota: try await work.savesAtQuota()
+    case .quotaAnswersQuestions: try await work.quotaAnswersQuestions()
     case .quotaMakesRoom: try await work.quotaMakesRoom()
     case .route: try await work.route()
     case .plainClient: try await work.plainClient()

@@ -119,7 +119,7 @@ struct Put: ClientCommand {
       results.add(local: "-", remote: destination.text, info)
     } else if try await !self.copyIfSmall(sources, to: destination, client, results) {
       async let _ = self.prepareWrite(of: sources[0], to: destination, client)
-      async let quotas: CopyQuotas? = self.quotas(for: sources, at: destination, client)
+      async let plan: PlannedCopy? = self.plan(for: sources, at: destination, client)
       let intoDirectory = try await self.isDirectory(destination, sources, client)
       let progress = try await self.progress(sources)
       defer { progress.finish() }
@@ -140,7 +140,7 @@ struct Put: ClientCommand {
         return UploadCopy.Pair(local: source, remote: destination, isDestinationExplicit: true)
       }
       let copiesTree: Bool = self.recursive && !selection.isDryRun
-      if let quotas = await quotas { try await copy.requireSpace(for: pairs, in: quotas) }
+      if let plan = await plan { try await copy.requireSpace(for: pairs, in: plan) }
       if copiesTree {
         try await progress.copyingTree(maySkipFiles: selection.isUpdate) { [isMounted = copy.isMounted] in
           try await CopyTotal.ofLocalTrees(sources, exclusions: selection.exclusions, isMounted: isMounted)
@@ -169,10 +169,10 @@ struct Put: ClientCommand {
   }
 
   /// Finds the quotas for a copy of several files, while the destination is examined.
-  private func quotas(for sources: [String], at destination: RemotePath, _ client: Client) async -> CopyQuotas? {
+  private func plan(for sources: [String], at destination: RemotePath, _ client: Client) async -> PlannedCopy? {
     guard self.recursive || sources.count > 1, !self.selecting.dryRun else { return nil }
     let name: String? = sources.count == 1 ? LocalPath.name(of: sources[0]) : nil
-    return await CopyQuotas(at: [name.map(destination.appending), destination, destination.parent], client)
+    return await PlannedCopy(at: [name.map(destination.appending), destination, destination.parent], client)
   }
 
   /// Opens the session for the first write, while the destination is examined. An update may need none.

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 @Suite("Tree copies into a quota", .timeLimit(.minutes(5)))
-struct CopyQuotasTests {
+struct PlannedCopyTests {
   /// `/q` keeps its trash, and `/t` has 600 KiB like the local `t`. `refused` expects that a copy does not begin.
   private static let preparation: String = """
     btrpc mkdir /q; btrpc trash keep /q 1d
