@@ -370,6 +370,19 @@ struct MakingRoomTests {
     }
   }
 
+  @Test("A question does not refuse writes that fit an owner's quota once another quota has displaced a mixed folder")
+  func questionWithMixedFolder() async throws {
+    try await Home.with(limit: 10) { home in
+      try await home.filesystem.makeDirectory("/home/tree", mode: 0o777, as: Self.bob)
+      try await home.put("tree/bob", 4, by: Self.bob)
+      try await home.put("tree/ann", 4, by: Self.ann)
+      try await home.discard("tree", by: Self.bob)
+      try await home.limit(owner: "/bob", to: 6)
+      #expect(try await home.refusingLimit(5) == nil)
+      #expect(try await home.upload(5, announcing: 5))
+    }
+  }
+
   @Test("A caller who cannot write a directory learns nothing about the trash in its quota")
   func questionWithoutPermission() async throws {
     try await Home.with(limit: 10) { home in

@@ -117,6 +117,8 @@ struct SpaceCheck: Sendable {
     for (space, limit) in spaces + (self.maker.replica == nil ? [] : [(.disk, .max)]) {
       guard let missing = measured.shortage.missing[space] else { continue }
       if self.byteCount <= limit {
+        // Making room in another space can delete files of the owner that the owner's quota alone would spare.
+        if space.isOwnerQuota, measured.shortage.missing.count > 1 { continue }
         let trash: EvictionPlanner.Count = try await self.maker.countTrash(in: space, upTo: missing, for: self.request)
         if trash.byteCount >= missing || !trash.isComplete { continue }
       }
