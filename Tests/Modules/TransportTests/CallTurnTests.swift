@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import GRPCProtobuf
+import NIOCore
+import NIOPosix
+import Testing
+import Trust
+
+@testable import Transport
+
+@Suite("Turns of small calls")
+struct CallTurnTests {
+  /// The numbers of the calls or operations that have begun, in order.
+  private final class Log: @unchecked Sendable {
+    var numbers: [Int] = []
+  }
+
+  /// Each byte of a message is an operation. 0 is a renewal.
+  private struct Service: SessionService {
+    let log: Log
+
+    func operations(in request: [UInt8]) -> [UInt8] { request }
+    func heldByteCount(of operation: UInt8) -> Int { 1 }
+    func isRenewal(_ operation: UInt8) -> Bool { operation == 0 }
+    func refusal(of operation: UInt8, _ status: GoogleRPCStatus) -> UInt8 { 0 }
+    func messageByteCount(of answer: UInt8) -> Int { 1 }
+    func response(_ answers: [UInt8]) -> [UInt8] { answers }
+
+    func perform(_ operations: [UInt8], _ answers: SessionAnswerSender<UInt8>) async {
+      self.log.numbers.append(Int(operations[0]))
+      for index in operations.indices { answers.send(1, for: index) }
+    }
+  }
+
+  private static func turn(_ user: String, _ abandonment: CallAbandonment? = nil) throws -> CallTurn {
+    CallTurn(principal: try TreePath(parsing: user), abandonment: abandonment)
+  }
+
+  private static func useUpSlice() { WorkScheduler.current.noteBegunOperations(CallSlice.operationCountMax) }
+
+  private func onEventLoop(_ body: @escaping @Sendable (any EventLoop) async throws -> Void) async throws {
+    let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+    let loop = group.next()
+    let result = await Task(executorPreference: EventLoopExecutor(loop)) { try await body(loop) }.result
+    try await group.shutdownGracefully()
+    try result.get()
+  }
+
+  @Test("A call waits only if the slice of this round of the loop is used up")
+  func slice() async throws {
+    try await self.onEventLoop { loop in
+      #expect(WorkScheduler.current.mayBeginCall())
+      Self.useUpSlice()
+      // Another socket of the same round.
+      WorkScheduler.current.noteSocketRead()
+      #expect(!WorkScheduler.current.mayBeginCall())
+      try await loop.scheduleTask(in: .milliseconds(1)) {}.futureResult.get()
+      WorkScheduler.current.noteSocketRead()
+      #expect(WorkScheduler.current.mayBeginCall())
+    }
+  }
+
+  @Test("A call does not wait for downloads that fill the thread pool")
+  func besideDownloads() async throws {
+    try await self.onEventLoop { _ in
+      let step = ReadStep(of: nil, hasBegun: true, abandonment: nil, computesOnEventLoop: false, poolThreadCount: 1)
+      let running = [step.turnIfFree(), step.turnIfFree()]
+      #expect(step.turnIfFree() == nil)
+      #expect(WorkScheduler.current.mayBeginCall())
+      for turn in running { turn?.end() }
+    }
+  }
+
+  @Test("Another user's call overtakes a flood, and an abandoned call is dropped")
+  func flood() async throws {
+    try await self.onEventLoop { _ in
+      let (log, abandonment) = (Log(), CallAbandonment())
+      abandonment.abandon()
+      let turns = try (0..<100).map { try Self.turn("/bob", $0 == 50 ? abandonment : nil) } + [Self.turn("/ann")]
+      Self.useUpSlice()
+      await withDiscardingTaskGroup { tasks in
+        for (number, turn) in turns.enumerated() {
+          tasks.addTask { if (try? await turn.take()) != nil { log.numbers.append(number) } }
+        }
+      }
+      #expect(log.numbers == [0, 100] + (1..<100).filter { $0 != 50 })
+    }
+  }
+
+  @Test("A session's messages wait in their order, and another session's renewal does not wait")
+  func sessions() async throws {
+    try await self.onEventLoop { loop in
+      let (log, outboxes) = (Log(), (0..<2).map { _ in Outbox<SessionReceiver<Service>.Answer>(countMax: .max) })
+      let messages: [[[UInt8]]] = [[[UInt8](repeating: 1, count: 256), [2], [3], [0]], [[0]]]
+      let ports: NIOLoopBound<[StreamPort]> = try await loop.submit {
+        Self.useUpSlice()
+        let ports = try zip(messages, outboxes).map { messages, outbox in
+          let pipe = TestPipe()
+          for message in messages { pipe.add(message) }
+          let port = StreamPort(pipe, on: loop)
+          port.turn = try Self.turn("/bob")
+          port.setReceiver(
+            SessionReceiver(
+              Service(log: log), SessionLimits(), outbox, SessionTasks(on: EventLoopExecutor(loop)), port,
+              reading: { $0 }, writing: { $0 }))
+          return port
+        }
+        return NIOLoopBound(ports, eventLoop: loop)
+      }.get()
+      while log.numbers.count < 5 { try await Task.sleep(for: .milliseconds(1)) }
+      #expect(log.numbers == [0, 1, 2, 3, 0])
+      for port in ports.value { port.closed() }
+      for outbox in outboxes { outbox.close() }
+    }
+  }
+}
