@@ -10,7 +10,7 @@ private import struct Synchronization.Atomic
 /// `OperationRunner` begins a client's call. A batch works for several calls, and a worker for none or on its own
 /// terms. All other code only reads ``current``.
 struct Call: Sendable {
-  /// What happens to a commit while another member leads.
+  /// The handling of a commit while another member leads.
   enum Forwarding: Comparable {
     /// The commit fails with `notLeader`.
     case never
