@@ -127,9 +127,11 @@ struct LogTests {
       let watch = SessionOperationObserver(logger: logger)
       let method = MethodDescriptor(fullyQualifiedService: "a.Service", method: "Read")
       watch.operationEnded(method, nil, since: nil)
-      for (code, reason) in [(5, "NOT_FOUND"), (15, "DATA_LOSS"), (13, "INTERNAL")] as [(Int32, String)] {
+      for (code, reason) in [
+        (RPCError.Code.notFound, "NOT_FOUND"), (.dataLoss, "DATA_LOSS"), (.internalError, "INTERNAL"),
+      ] {
         watch.operationEnded(
-          method, OperationFailure(code: code, reason: reason, metadata: ["file": "1:24"]), since: nil)
+          method, OperationFailure(GoogleRPCStatus(code, "", reason: reason, ["file": "1:24"])), since: nil)
       }
     }
     #expect(lines.count == 2)

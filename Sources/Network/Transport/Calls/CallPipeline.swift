@@ -46,15 +46,22 @@ enum CallPipeline {
     return answer
   }
 
-  fileprivate static func tracing<Value>(in span: RecordedSpan?, _ body: () async -> Value) async -> Value {
+  private static func tracing(in span: RecordedSpan?, _ body: () async -> Void) async {
     guard let span else { return await body() }
     defer { span.end() }
-    return await span.runAsCurrent(body)
+    await span.runAsCurrent(body)
   }
 }
 
 /// The stages of ``CallPipeline`` for the operations of one session, whose stream was admitted as a call.
 package struct SessionPipeline: Sendable {
+  package struct BegunOperation: Sendable {
+    /// Nil unless the operation is sampled.
+    package let span: RecordedSpan?
+    fileprivate let method: MethodDescriptor
+    fileprivate let start: ContinuousClock.Instant?
+  }
+
   /// Nil if tracing is off.
   package let traces: SessionTraces?
   private let observer: (any OperationObserver)?
@@ -68,24 +75,43 @@ package struct SessionPipeline: Sendable {
     (self.traces, self.observer, self.callerCheck, self.refusal) = (traces, observer, callerCheck, refusal)
   }
 
-  /// - Parameters:
-  ///   - method: the call that does the same as the operation.
-  ///   - mayRemoveCaller: whether the operation can end its own caller's access. Its success is then always reported.
+  /// Begins an operation that runs in a batch. The service must confirm its caller, and call ``end(_:failure:)``.
+  ///
+  /// - Parameter method: the call that does the same as the operation.
+  package func begin(_ method: MethodDescriptor, id: UInt64) -> BegunOperation {
+    BegunOperation(
+      span: self.traces?.begin(method.fullyQualifiedMethod, id), method: method,
+      start: self.observer?.observesSuccesses == true ? .now : nil)
+  }
+
+  /// - Parameter status: nil after a success.
+  package func end(_ operation: BegunOperation, failure status: GoogleRPCStatus?) {
+    let failure: OperationFailure? = status.map(OperationFailure.init)
+    if let failure { operation.span?.fail(failure.reason) }
+    operation.span?.end()
+    guard operation.start != nil || failure != nil else { return }
+    self.observer?.operationEnded(operation.method, failure, since: operation.start)
+  }
+
+  /// - Parameter mayRemoveCaller: whether the operation can end its caller's access. A success is then always reported.
   package func perform<Answer, Failure: StatusConvertible>(
-    _ method: MethodDescriptor, id: UInt64, mayRemoveCaller: Bool, run: () async throws(Failure) -> Answer
+    _ method: MethodDescriptor, id: UInt64, mayRemoveCaller: Bool = false, run: () async throws(Failure) -> Answer
   ) async -> Result<Answer, GoogleRPCStatus> {
-    let start: ContinuousClock.Instant? = self.observer?.observesSuccesses == true ? .now : nil
-    let span: RecordedSpan? = self.traces?.begin(method.fullyQualifiedMethod, id)
-    return await CallPipeline.tracing(in: span) {
-      var result: Result<Answer, GoogleRPCStatus>
-      do throws(Failure) { result = .success(try await run()) } catch { result = .failure(error.status) }
-      let isAlwaysReported: Bool = if case .success = result { mayRemoveCaller } else { false }
-      if !isAlwaysReported, self.callerCheck?.refusalOfAnswer() != nil { result = .failure(self.refusal) }
-      var failure: OperationFailure?
-      if case .failure(let status) = result { failure = OperationFailure(status) }
-      if let failure { span?.fail(failure.reason) }
-      if start != nil || failure != nil { self.observer?.operationEnded(method, failure, since: start) }
-      return result
+    let operation: BegunOperation = self.begin(method, id: id)
+    var result: Result<Answer, GoogleRPCStatus>
+    do throws(Failure) {
+      if let span = operation.span {
+        result = .success(try await span.runAsCurrent(run))
+      } else {
+        result = .success(try await run())
+      }
+    } catch {
+      result = .failure(error.status)
     }
+    let isAlwaysReported: Bool = if case .success = result { mayRemoveCaller } else { false }
+    if !isAlwaysReported, self.callerCheck?.refusalOfAnswer() != nil { result = .failure(self.refusal) }
+    let failure: GoogleRPCStatus? = if case .failure(let status) = result { status } else { nil }
+    self.end(operation, failure: failure)
+    return result
   }
 }

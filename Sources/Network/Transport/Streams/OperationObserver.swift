@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import GRPCCore
-internal import GRPCProtobuf
+package import GRPCProtobuf
 
 /// Observes the results of operations on session streams, as interceptors do for calls.
 package protocol OperationObserver: Sendable {
@@ -23,14 +23,7 @@ package struct OperationFailure: Hashable, Sendable {
   package let reason: String
   package let metadata: [String: String]
 
-  /// - Parameter code: a gRPC status code.
-  package init(code: Int32, reason: String, metadata: [String: String]) {
-    self.code = Status.Code(rawValue: Int(code)).flatMap(RPCError.Code.init) ?? .unknown
-    self.reason = reason
-    self.metadata = metadata
-  }
-
-  init(_ status: GoogleRPCStatus) {
+  package init(_ status: GoogleRPCStatus) {
     let info: ErrorDetails.ErrorInfo? = status.details.lazy.compactMap(\.errorInfo).first
     (self.code, self.reason, self.metadata) = (status.code, info?.reason ?? "", info?.metadata ?? [:])
   }

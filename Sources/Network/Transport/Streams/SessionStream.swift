@@ -53,14 +53,6 @@ package struct SessionAnswerSender<Answer: Sendable>: Sendable {
   ///
   /// - Parameter index: the index of the operation in the array passed to `SessionService.perform`.
   package func send(_ answer: Answer, for index: Int) { self.sendAnswerAtIndex(answer, index) }
-
-  /// Returns a copy that calls `onAnswerAtIndex` with each answer before it is sent.
-  package func observing(_ onAnswerAtIndex: @escaping @Sendable (Answer, Int) -> Void) -> SessionAnswerSender {
-    SessionAnswerSender { answer, index in
-      onAnswerAtIndex(answer, index)
-      self.sendAnswerAtIndex(answer, index)
-    }
-  }
 }
 
 /// The limits of a session stream, on either side. By default, the limits for operations in flight are those that the

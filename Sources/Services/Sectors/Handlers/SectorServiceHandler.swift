@@ -253,10 +253,10 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     limits.operationCountMax = SectorLimits.sessionInFlightOperationsMax
     limits.inFlightByteCountMax = SectorLimits.sessionInFlightByteCountMax
     limits.messageByteCountTarget = SectorLimits.messageByteCount
-    let session = SectorSession(
-      reader: try self.reader(context), callerCheck: context.callerCheck,
-      traces: self.traces.map { SessionTraces($0, hearsCaller: true, drawsOthers: false) },
-      observer: self.observer)
+    let pipeline: SessionPipeline = SessionPipeline(
+      traces: self.traces.map { SessionTraces($0, hearsCaller: true, drawsOthers: false) }, observer: self.observer,
+      callerCheck: context.callerCheck, refusal: SectorError.permissionDenied.status)
+    let session: SectorSession = SectorSession(reader: try self.reader(context), pipeline: pipeline)
     try await SessionStream(session, limits: limits).run(context.directStream) {
       try SectorSession.decodeRequest($0)
     } writing: {

@@ -12,12 +12,10 @@ internal import Trust
 /// The sector service's operations on a session stream. The commits in one message are validated and logged as a batch,
 /// but each is accepted or refused by itself. Receipts that are sent together share a signature.
 struct SectorSession: SessionService {
+  private typealias Method = Blocktree_V1_SectorService.Method
+
   let reader: SectorReader
-  let callerCheck: CallerCheck?
-  /// Nil if tracing is off.
-  let traces: SessionTraces?
-  /// Receives the results of the operations.
-  let observer: (any OperationObserver)?
+  let pipeline: SessionPipeline
 
   private var cluster: SectorCluster { self.reader.cluster }
 
@@ -44,7 +42,7 @@ struct SectorSession: SessionService {
   func operations(in request: Blocktree_V1_SectorServiceSessionRequest) throws -> [Blocktree_V1_SectorOperation] {
     // Check the caller again: the stream may outlive the credential.
     guard self.cluster.roles.confirms(self.reader.caller) else { throw SectorError.permissionDenied }
-    if let traces { for trace in request.traces { traces.storeCallerTrace(trace.traceparent, for: trace.id) } }
+    for trace in request.traces { self.pipeline.traces?.storeCallerTrace(trace.traceparent, for: trace.id) }
     return request.operations
   }
 
@@ -81,131 +79,88 @@ struct SectorSession: SessionService {
   }
 
   func perform(_ operations: [Blocktree_V1_SectorOperation], _ answers: SessionAnswerSender<Answer>) async {
-    let answers = self.observer.map { Self.observeAnswers(answers, to: operations, by: $0) } ?? answers
-    if let traces, await self.performTraced(operations, answers, recordedBy: traces) { return }
     let commits = operations.indices.filter { if case .commit = operations[$0].operation { true } else { false } }
     // The most common messages have only commits, or a single operation. These need no tasks.
     if commits.count == operations.count { return await self.commit(operations, commits, answers) }
     if let operation = operations.first, operations.count == 1 {
-      return answers.send(.result(await self.result(of: operation)), for: 0)
+      return answers.send(await self.answer(to: operation), for: 0)
     }
     await withDiscardingTaskGroup { tasks in
       if !commits.isEmpty { tasks.addTask { await self.commit(operations, commits, answers) } }
       for (index, operation) in operations.enumerated() {
         if case .commit = operation.operation { continue }
-        tasks.addTask { answers.send(.result(await self.result(of: operation)), for: index) }
+        tasks.addTask { answers.send(await self.answer(to: operation), for: index) }
       }
     }
-  }
-
-  private static func observeAnswers(
-    _ answers: SessionAnswerSender<Answer>, to operations: [Blocktree_V1_SectorOperation],
-    by watch: any OperationObserver
-  ) -> SessionAnswerSender<Answer> {
-    let start = watch.observesSuccesses ? ContinuousClock.now : nil
-    return answers.observing { answer, index in
-      var failure: OperationFailure?
-      if case .result(let result) = answer, case .failure(let error)? = result.result {
-        failure = OperationFailure(code: error.code, reason: error.reason, metadata: error.metadata)
-      }
-      guard start != nil || failure != nil, let method = operations[index].method else { return }
-      watch.operationEnded(method, failure, since: start)
-    }
-  }
-
-  /// Runs the operations with tracing if any of them is sampled. Otherwise does nothing and returns false.
-  private func performTraced(
-    _ operations: [Blocktree_V1_SectorOperation], _ answers: SessionAnswerSender<Answer>,
-    recordedBy traces: SessionTraces
-  ) async -> Bool {
-    let spans = operations.map { operation in
-      operation.method.flatMap { traces.begin($0.fullyQualifiedMethod, operation.id) }
-    }
-    guard spans.contains(where: { $0 != nil }) else { return false }
-    let answers = answers.observing { answer, index in
-      if case .result(let result) = answer, case .failure(let failure)? = result.result {
-        spans[index]?.fail(failure.reason)
-      }
-      spans[index]?.end()
-    }
-    await withDiscardingTaskGroup { tasks in
-      let commits = operations.indices.filter { if case .commit = operations[$0].operation { true } else { false } }
-      if !commits.isEmpty {
-        tasks.addTask {
-          await RecordedSpan.runInSharedSpan(for: commits.compactMap { spans[$0] }) {
-            await self.commit(operations, commits, answers)
-          }
-        }
-      }
-      for (index, operation) in operations.enumerated() {
-        if case .commit = operation.operation { continue }
-        tasks.addTask {
-          await RecordedSpan.runInSharedSpan(for: spans[index].map { [$0] } ?? []) {
-            answers.send(.result(await self.result(of: operation)), for: index)
-          }
-        }
-      }
-    }
-    return true
   }
 
   private func commit(
     _ operations: [Blocktree_V1_SectorOperation], _ indexes: [Int], _ answers: SessionAnswerSender<Answer>
   ) async {
     var commits: [Commit] = []
-    var taken: [Int] = []
+    var taken: [(index: Int, operation: SessionPipeline.BegunOperation)] = []
     for index in indexes {
+      let operation: SessionPipeline.BegunOperation = self.pipeline.begin(
+        Method.Commit.descriptor, id: operations[index].id)
       do throws(SectorError) {
         commits.append(try Commit(operations[index].commit, sectorSize: self.cluster.sectorSize))
-        taken.append(index)
+        taken.append((index, operation))
       } catch {
+        self.pipeline.end(operation, failure: error.status)
         answers.send(.failed(operations[index].id, error.status), for: index)
       }
     }
     let (accepted, places) = (commits, taken)
-    await self.cluster.performCommits(accepted, by: self.reader.caller) { first, outcomes in
-      for (number, outcome) in zip(first..., outcomes) {
-        let index = places[number]
-        let id = operations[index].id
-        let operation = accepted[number].operations.first?.id
-        switch outcome {
-        case .success(.applied(let receipt)): answers.send(.receipt(id: id, operation, receipt), for: index)
-        case .success(.repeated):
-          answers.send(
-            .result(
-              .with {
-                $0.id = id
-                $0.commit = Blocktree_V1_CommitResponse(repeating: operation)
-              }), for: index)
-        case .failure(let error): answers.send(.failed(id, error.status), for: index)
+    await RecordedSpan.runInSharedSpan(for: places.compactMap(\.operation.span)) {
+      await self.cluster.performCommits(accepted, by: self.reader.caller) { first, outcomes in
+        for (number, outcome) in zip(first..., outcomes) {
+          let (id, operation) = (operations[places[number].index].id, accepted[number].operations.first?.id)
+          var failure: GoogleRPCStatus?
+          let answer: Answer
+          switch outcome {
+          case .success(.applied(let receipt)): answer = .receipt(id: id, operation, receipt)
+          case .success(.repeated):
+            answer = .result(.with { ($0.id, $0.commit) = (id, Blocktree_V1_CommitResponse(repeating: operation)) })
+          case .failure(let error): (answer, failure) = (.failed(id, error.status), error.status)
+          }
+          self.pipeline.end(places[number].operation, failure: failure)
+          answers.send(answer, for: places[number].index)
         }
       }
     }
   }
 
   /// Runs any operation except a commit.
-  private func result(of operation: Blocktree_V1_SectorOperation) async -> Blocktree_V1_SectorResult {
-    var result = Blocktree_V1_SectorResult()
-    result.id = operation.id
-    do throws(SectorError) {
-      switch operation.operation {
-      case .readSectors(let request):
-        let byteCount = self.reader.byteCount(of: request)
-        guard byteCount <= SectorLimits.operationReadByteCountMax else {
-          throw .tooLarge("runs", limit: SectorLimits.operationReadByteCountMax, found: byteCount)
-        }
-        result.readSectors = try await self.reader.beginRead(request).readAll()
-      case .readRecords(let request): result.readRecords = try await self.reader.records(request)
-      case .allocateInodes(let request): result.allocateInodes = try await self.reader.allocateInodes(request)
-      case .commit, nil: throw .invalid(field: "operation")
+  private func answer(to operation: Blocktree_V1_SectorOperation) async -> Answer {
+    switch operation.operation {
+    case .readSectors(let request):
+      await self.perform(Method.ReadSectors.descriptor, operation.id) { () async throws(SectorError) in
+        let (byteCount, limit): (Int, Int) = (
+          self.reader.byteCount(of: request), SectorLimits.operationReadByteCountMax
+        )
+        guard byteCount <= limit else { throw .tooLarge("runs", limit: limit, found: byteCount) }
+        return .readSectors(try await self.reader.beginRead(request).readAll())
       }
-    } catch {
-      result.failure = Blocktree_V1_Failure(error.status)
+    case .readRecords(let request):
+      await self.perform(Method.ReadRecords.descriptor, operation.id) { () async throws(SectorError) in
+        .readRecords(try await self.reader.records(request))
+      }
+    case .allocateInodes(let request):
+      await self.perform(Method.AllocateInodes.descriptor, operation.id) { () async throws(SectorError) in
+        .allocateInodes(try await self.reader.allocateInodes(request))
+      }
+    case .commit, nil: .failed(operation.id, SectorError.invalid(field: "operation").status)
     }
-    if self.callerCheck?.refusalOfAnswer() != nil {
-      result.failure = Blocktree_V1_Failure(SectorError.permissionDenied.status)
+  }
+
+  private func perform(
+    _ method: MethodDescriptor, _ id: UInt64,
+    _ run: () async throws(SectorError) -> Blocktree_V1_SectorResult.OneOf_Result
+  ) async -> Answer {
+    switch await self.pipeline.perform(method, id: id, run: run) {
+    case .success(let result): .result(.with { ($0.id, $0.result) = (id, result) })
+    case .failure(let status): .failed(id, status)
     }
-    return result
   }
 
   func refusal(of operation: Blocktree_V1_SectorOperation, _ status: GoogleRPCStatus) -> Answer {
@@ -242,19 +197,5 @@ extension SectorSession.Answer {
         $0.id = id
         $0.failure = Blocktree_V1_Failure(status)
       })
-  }
-}
-
-extension Blocktree_V1_SectorOperation {
-  /// The equivalent single call; nil if the operation is empty.
-  fileprivate var method: MethodDescriptor? {
-    typealias Method = Blocktree_V1_SectorService.Method
-    return switch self.operation {
-    case .commit: Method.Commit.descriptor
-    case .readSectors: Method.ReadSectors.descriptor
-    case .readRecords: Method.ReadRecords.descriptor
-    case .allocateInodes: Method.AllocateInodes.descriptor
-    case nil: nil
-    }
   }
 }
