@@ -389,3 +389,12 @@ final class OpenFile: Sendable {
     state.holder = .random()
   }
 }
+
+/// A request to lock or unlock a range of an open file.
+struct OpenFileLockRequest: Sendable {
+  let kind: LockKind?
+  let range: Range<UInt64>
+  let queues: Bool
+  /// The holder whose locks to take over first; nil for none.
+  let formerHolder: LockHolder?
+}

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeSchema
 internal import Inodes
 internal import Trust
 
@@ -71,5 +72,15 @@ struct ListingGuesses: Sendable {
     self.waiting.insert(
       contentsOf: directories.map { Guess(directory: $0.fileID, names: names + [$0.name], chance: share) },
       at: self.waiting.firstIndex { $0.chance < share } ?? self.waiting.count)
+  }
+}
+
+extension ListingGuesses {
+  init(_ message: Blocktree_V1_ListingsAhead) throws(FilesystemError) {
+    var toward: PathComponent?
+    if !message.toward.isEmpty { do { toward = try PathComponent(message.toward) } catch { throw .invalidPath(error) } }
+    self.init(
+      directoryCount: Int(message.directoryCount), entryCount: Int(message.entryCount),
+      byteCount: Int(message.byteCount), toward: toward)
   }
 }

@@ -2,9 +2,9 @@
 
 internal import Sectors
 private import Support
-internal import Transport
+package import Transport
 
-private import struct Synchronization.Atomic
+package import struct Synchronization.Atomic
 
 /// A client's change by path, which the node skips if the client abandons its call before the first proposal.
 ///
@@ -48,4 +48,15 @@ final class DroppableChange: Sendable {
     try self.dropIfAbandoned()
     self.noteProposal()
   }
+}
+
+/// Counts the calls that wait for a turn, and those that were dropped because their callers no longer waited.
+package final class OverloadCounts: Sendable {
+  package let waitingReads: Atomic<Int> = Atomic(0)
+  /// Counts its waiting and dropped uploads itself.
+  package let uploads: UploadStarts = UploadStarts()
+  /// Since the service started.
+  package let droppedReads: Atomic<Int> = Atomic(0)
+  /// Since the service started.
+  package let droppedChanges: Atomic<Int> = Atomic(0)
 }

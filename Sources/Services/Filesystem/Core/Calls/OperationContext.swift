@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeSchema
 package import Inodes
 package import Sectors
 package import Trust
@@ -68,5 +69,43 @@ package struct OperationContext: Sendable {
     guard let operation = self.operation, let path = self.caller.path else { return nil }
     return IdentifiedOperation(
       id: operation, principal: path, request: self.fingerprint, forgottenFiles: self.forgottenFiles)
+  }
+}
+
+/// The program that a mount or a WebDAV server acts for.
+struct RequestOrigin: Sendable {
+  /// Nil if it is unknown.
+  var process: UInt64?
+  /// The token of the displaced content, if the mount has written all of it. Otherwise empty.
+  var ownContentToken: String = ""
+}
+
+/// The removed or replaced files that go to the trash, if their directory has a trash rule or the request sets a
+/// default.
+package enum TrashPolicy: Hashable, Sendable {
+  /// None. Removed files are deleted immediately.
+  case nothing
+  /// Files, and empty directories that are removed. An empty directory that is replaced is deleted.
+  case filesAndEmptyDirectories
+  /// All files and directories, including directories with contents.
+  case withContents
+}
+
+/// The id and attributes that a client has chosen for a new file. A class, so that other requests stay small.
+final class PreparedFile: Sendable {
+  let fileID: FileID?
+  let group: TreePath?
+  let mode: Mode?
+  /// Nanoseconds since 1970 UTC.
+  let accessed: FileTime?
+
+  init(_ message: Blocktree_V1_PreparedFile) throws(FilesystemError) {
+    let group: TreePath? = message.group.isEmpty ? nil : try TreePath(request: message.group)
+    let mode: Mode? = UInt16(exactly: message.mode).flatMap { Mode(rawValue: $0) }
+    guard mode != nil else { throw .invalid(field: "mode") }
+    self.accessed = message.hasAccessed ? try message.accessed.validatedTime("accessed") : nil
+    self.fileID = try? FileID(message.fileID)
+    self.group = group
+    self.mode = message.hasMode ? mode : nil
   }
 }

@@ -5,6 +5,7 @@ internal import Foundation
 internal import Inodes
 internal import Sectors
 internal import SwiftProtobuf
+internal import Trust
 
 /// The parts of a request that all of its attempts share. It contains names, so only its keyed digest is stored.
 ///
@@ -115,5 +116,20 @@ extension Blocktree_V1_WriteHeader: IdentifiedRequest {
     self.clearAnnouncedByteCount()
     // A mount that may no longer set the mode sends the write again without it.
     self.attributes.clearMode()
+  }
+}
+
+// Validates the paths and times in requests.
+
+extension TreePath {
+  init(request text: String) throws(FilesystemError) {
+    do { try self.init(parsing: text) } catch { throw .invalidPath(error) }
+  }
+}
+
+extension Blocktree_V1_FileTime {
+  /// The time in a request, in nanoseconds since 1970 UTC.
+  func validatedTime(_ field: String) throws(FilesystemError) -> FileTime {
+    do { return try self.time() } catch { throw .invalid(field: field) }
   }
 }
