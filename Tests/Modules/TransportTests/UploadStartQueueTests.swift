@@ -5,6 +5,11 @@ import Trust
 
 @testable import Transport
 
+/// Uploads below 1,000 share one connection.
+extension Int: QueuedUpload {
+  var connection: Int { self / 1_000 }
+}
+
 @Suite("Uploads start in turns")
 struct UploadStartQueueTests {
   private let start = ContinuousClock.now
@@ -70,6 +75,18 @@ struct UploadStartQueueTests {
     self.expectStarts([], after: 2_500, received: [1: UploadArrivals(byteCount: 64 << 10)])
     self.queue.remove(17)
     self.expectStarts([32], after: 2_750, received: [1: UploadArrivals(byteCount: 128 << 10)])
+  }
+
+  @Test("Another connection waits for a backlog, but not for a client that is slow to send bulk data")
+  mutating func otherConnection() {
+    for upload in [1_000, 1_001] + stride(from: 2_000, to: 40_000, by: 1_000) { self.queue.add(upload, of: self.ann) }
+    self.expectStarts([])
+    for upload in 0..<16 { self.queue.note(upload, isIdle: true) }
+    for step in 0..<3 {
+      let expected = step == 2 ? [] : (1...8).map { 1_000 * ($0 + 8 * step) }
+      self.expectStarts(expected, after: 250, received: [0: UploadArrivals(bulkCount: step + 1)])
+      for upload in expected { self.queue.note(upload, isIdle: true) }
+    }
   }
 
   @Test("Streams that send a little all the time give up their slots, unless the server is behind")

@@ -198,7 +198,7 @@ final class CallDispatcher: Sendable {
     let origin: CallOrigin = CallOrigin(
       connection: identity, direct: direct, executor: workers.executor, requiresLeader: call.stream.head.requiresLeader,
       abandonment: call.abandonment, deadline: call.stream.head.timeout.map { call.start + $0 },
-      flow: RequestFlow(answers.access), callerCheck: callerCheck)
+      flow: RequestFlow(answers.access, over: call.stream.connection), callerCheck: callerCheck)
     let span: RecordedSpan? = self.callHooks.beginSpan?(method, identity.caller, call.stream.head.metadata)
     let turn: CallTurn? = call.turn
     workers.run {

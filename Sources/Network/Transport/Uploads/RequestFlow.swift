@@ -3,12 +3,15 @@
 internal import GRPCCore
 
 /// Lets a handler withhold credit from a streamed request, so that the rest of the data stays in the client.
-struct RequestFlow: Hashable, Sendable {
+struct RequestFlow: QueuedUpload {
   private static let pauseBudget: ReceiveBudget = ReceiveBudget(limit: TransportLimits.pausedByteLimit)
 
   private let access: ThreadSafeStream
+  let connection: ObjectIdentifier
 
-  init(_ access: ThreadSafeStream) { self.access = access }
+  init(_ access: ThreadSafeStream, over connection: HTTP2Connection) {
+    (self.access, self.connection) = (access, ObjectIdentifier(connection))
+  }
 
   /// Whether the whole request has arrived.
   var isComplete: Bool {

@@ -8,8 +8,8 @@ internal import Trust
 ///
 /// A slot counts only while its upload causes a backlog. An upload that waits for its client is *slow*, and its slot
 /// does not count, unless the principal sends bulk data. Then the client or its link is merely busy, and more uploads
-/// would not be faster.
-struct UploadStartQueue<ID: Hashable & Sendable>: Sendable {
+/// would not be faster. That says nothing about other connections, so each can start one upload meanwhile.
+struct UploadStartQueue<ID: QueuedUpload>: Sendable {
   private struct Slot {
     let principal: TreePath
     let start: ContinuousClock.Instant
@@ -94,21 +94,39 @@ struct UploadStartQueue<ID: Hashable & Sendable>: Sendable {
   mutating func takeStarts(at now: ContinuousClock.Instant) -> [ID] {
     guard !self.waiting.isEmpty else { return [] }
     self.freeExpiredSlots(at: now)
-    let active: [Slot] = self.slots.values.filter { !$0.isSlow || !$0.isIdle }
-    var holders: Set<TreePath> = Set(active.map(\.principal))
+    var active: [ID: Slot] = self.slots.filter { !$0.value.isSlow || !$0.value.isIdle }
     var starts: [ID] = []
-    while let index = self.waiting.firstIndex(where: { !holders.contains($0.principal) })
-      ?? (active.count + starts.count < Self.slotCountMax ? self.waiting.indices.first : nil)
-    {
+    while let (index, position) = self.nextStart(beside: active) {
       var next: (principal: TreePath, uploads: [ID]) = self.waiting.remove(at: index)
-      let upload: ID = next.uploads.removeFirst()
+      let (upload, slot): (ID, Slot) = (next.uploads.remove(at: position), Slot(principal: next.principal, start: now))
       if !next.uploads.isEmpty { self.waiting.append(next) }
-      self.slots[upload] = Slot(principal: next.principal, start: now)
-      holders.insert(next.principal)
+      (self.slots[upload], active[upload]) = (slot, slot)
       starts.append(upload)
     }
     return starts
   }
+
+  /// The principal and the upload that may start now, as indexes into `waiting`.
+  ///
+  /// - Parameter active: the slots that count.
+  private func nextStart(beside active: [ID: Slot]) -> (Int, Int)? {
+    let holders: Set<TreePath> = Set(active.values.map(\.principal))
+    if let index = self.waiting.firstIndex(where: { !holders.contains($0.principal) }) { return (index, 0) }
+    if active.count < Self.slotCountMax { return self.waiting.isEmpty ? nil : (0, 0) }
+    let backlog: Int = active.values.count { !$0.isIdle }
+    guard backlog < Self.slotCountMax / 2, active.count < 2 * Self.slotCountMax else { return nil }
+    let served: Set<ID.Connection> = Set(active.keys.map(\.connection))
+    return self.waiting.indices.lazy.compactMap { index in
+      self.waiting[index].uploads.firstIndex { !served.contains($0.connection) }.map { (index, $0) }
+    }.first
+  }
+}
+
+/// Identifies an upload in an ``UploadStartQueue``.
+protocol QueuedUpload: Hashable, Sendable {
+  associatedtype Connection: Hashable
+
+  var connection: Connection { get }
 }
 
 /// Counts what an upload has received so far.
