@@ -259,7 +259,8 @@ extension FilesystemServiceHandler {
     _ request: Blocktree_V1_StatFilesystemRequest, _ call: Invocation
   ) async throws(FilesystemError) -> Blocktree_V1_StatFilesystemResponse {
     let path = request.path.isEmpty && !request.hasKnown ? FileReference(.root) : try FileReference(request)
-    let info = try await self.parts.attributes.statFilesystem(path, for: call.caller)
+    let info = try await self.parts.attributes.statFilesystem(
+      path, for: call.caller, entersSite: request.plannedBytes > 0 || request.countsUsableBytes)
     let questions: SpaceQuestions = SpaceQuestions(keeper: self.parts.trashKeeper, info: info, caller: call.caller)
     try await questions.requireRoom(for: request.plannedBytes, keepsOwners: request.keepsOwners)
     let usable: (UInt64, UInt64) = request.countsUsableBytes ? try await questions.usableSpace() : (0, 0)

@@ -78,11 +78,18 @@ package struct AttributeOperations: Sendable {
   }
 
   /// The disk space, inodes and quotas of the cluster that stores a file, or the new files in a directory.
+  ///
+  /// - Parameter entersSite: whether to redirect at the top directory of a site, whose own nodes know its quotas.
   package func statFilesystem(
-    _ path: some FileReferenceConvertible, for caller: CallerIdentity
+    _ path: some FileReferenceConvertible, for caller: CallerIdentity, entersSite: Bool = false
   ) async throws(FilesystemError) -> FilesystemInfo {
-    let (place, _, known, _) = try await self.core.resolveExistingFile(path, for: caller, follow: true)
+    let (place, state, known, _) = try await self.core.resolveExistingFile(path, for: caller, follow: true)
     try self.core.requirePermission([], of: known.record, at: place, for: caller)
+    if entersSite, self.core.permits(.execute, of: known.record, at: place, for: caller) {
+      try await self.core.redirectIfServedElsewhere(
+        known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path,
+        hasKey: state.key != nil)
+    }
     // A write to an existing file counts for its owner.
     let file: AttributesPart = known.record.attributes.part
     let isWritable: Bool = file.type == .file && self.core.permits(.write, of: known.record, at: place, for: caller)
