@@ -20,9 +20,7 @@ extension Filesystem {
   func setTask(_ id: String, _ bytes: [UInt8]) async throws(FilesystemError) {
     let member = try await self.requireMember()
     let volume = try await self.volumes.volume(of: member.generation)
-    do { try await volume.setTask(id, bytes) } catch {
-      throw FilesystemError(error, sectorSize: member.sectorSize)
-    }
+    do { try await volume.setTask(id, bytes) } catch { throw member.failure(error) }
   }
 
   /// Whether there is a credential at any depth below a directory. Credentials contain their path, so nothing above one
@@ -31,7 +29,7 @@ extension Filesystem {
     let volume = try await self.volumes.volume(of: entry.fileID)
     do { return try await volume.holdsCredentials(atOrBelow: entry.fileID) } catch {
       if try await self.volumes.isCausedByRemoval(error, of: entry.fileID, in: volume) { throw .contended }
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
   }
 }

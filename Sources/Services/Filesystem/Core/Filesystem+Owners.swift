@@ -32,7 +32,7 @@ extension Filesystem {
       record = try await self.sectors.possiblyStaleRecord(.rootDirectory)
       if let record, !self.role.stores(.root) { try await self.sectors.verify(record) }
     } catch {
-      throw FilesystemError(error, sectorSize: self.sectors.sectorSize)
+      throw self.sectors.failure(error)
     }
     guard let owner = record?.attributes.part.rules.owner else { throw .dataLoss(.rootDirectory, .missing) }
     return HomeAndRootOwners(home: owner, root: owner)

@@ -23,7 +23,7 @@ extension Filesystem {
       do throws(SectorError) {
         guard try await member.freezeState() == .open else { throw .frozen(self.sectors.generation) }
       } catch {
-        throw FilesystemError(error, sectorSize: volume.sectorSize)
+        throw volume.failure(error)
       }
       return record
     }

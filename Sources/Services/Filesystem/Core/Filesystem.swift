@@ -95,7 +95,7 @@ package final class Filesystem: Sendable {
       record = try await sectors.possiblyStaleRecord(.rootDirectory)
       if let record { try await sectors.verify(record) }
     } catch {
-      throw FilesystemError(error, sectorSize: sectors.sectorSize)
+      throw sectors.failure(error)
     }
     guard let record else { throw .dataLoss(.rootDirectory, .missing) }
     guard let key = Self.openReadcap(of: record, identity: identity, agreementKey: keys.agreement) else {
@@ -138,7 +138,7 @@ package final class Filesystem: Sendable {
     let record: InodeRecord?
     do { record = try await volume.record(file) } catch {
       guard try await self.volumes.isCausedByRemoval(error, of: file, in: volume) else {
-        throw FilesystemError(error, sectorSize: volume.sectorSize)
+        throw volume.failure(error)
       }
       ReadConfirmation.requireNewConfirmation()
       return nil
@@ -189,16 +189,14 @@ package final class Filesystem: Sendable {
 
   func verify(_ record: InodeRecord) async throws(FilesystemError) {
     let volume = try await self.volumes.volume(of: record.fileID)
-    do { try await volume.verify(record) } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+    do { try await volume.verify(record) } catch { throw volume.failure(error) }
   }
 
   /// Prevents a version from being deleted while the result is in use, if its volume can do that. The volume of another
   /// cluster cannot: later reads may throw `versionGone`.
   func pinFileIfSupported(_ file: FileID, version: Version) async throws(FilesystemError) -> any BestEffortPin {
     let volume = try await self.volumes.volume(of: file)
-    do { return try await volume.pinFile(file, version: version) } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
-    }
+    do { return try await volume.pinFile(file, version: version) } catch { throw volume.failure(error) }
   }
 
   /// The newest version of a directory, with its entries; nil when the directory was removed.
@@ -549,7 +547,7 @@ package final class Filesystem: Sendable {
       {
         throw .diskFull(freeBytes: freeBytes, trashBytes: self.hooks.reclaimableByteCount(in: self))
       }
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
     // The operation was already applied. Read everything again to find its result.
     guard case .applied(let receipt) = outcome else { return nil }
@@ -580,9 +578,7 @@ package final class Filesystem: Sendable {
   /// Opens a session for a principal, so that it can repeat operations safely. Every member accepts the session.
   func openSession(owner: TreePath) async throws(FilesystemError) -> [UInt8] {
     let volume = try await self.volumes.volume(of: self.sectors.generation)
-    do { return try await volume.openSession(owner: owner) } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
-    }
+    do { return try await volume.openSession(owner: owner) } catch { throw volume.failure(error) }
   }
 
   var results: OperationResults { OperationResults(filesystem: self) }

@@ -62,7 +62,7 @@ enum Role: Sendable {
   /// This node's copy of the cluster's tasks. A gateway has none.
   func storedTasks() throws(FilesystemError) -> [String: [UInt8]] {
     guard let member else { return [:] }
-    do { return try member.tasks.all() } catch { throw FilesystemError(error, sectorSize: member.sectorSize) }
+    do { return try member.tasks.all() } catch { throw member.failure(error) }
   }
 
   // MARK: Credentials
@@ -136,7 +136,7 @@ enum Role: Sendable {
     do {
       try await Retry.duringElection { () async throws(SectorError) in try await member.waitUntilCurrent() }
     } catch {
-      throw FilesystemError(error, sectorSize: member.sectorSize)
+      throw member.failure(error)
     }
   }
 }
@@ -161,7 +161,7 @@ extension Filesystem {
   @discardableResult
   func requireLeader() async throws(FilesystemError) -> SectorCluster {
     let member: SectorCluster = try await self.requireMember()
-    do { try await member.requireLeadingTerm() } catch { throw FilesystemError(error, sectorSize: member.sectorSize) }
+    do { try await member.requireLeadingTerm() } catch { throw member.failure(error) }
     return member
   }
 

@@ -74,9 +74,7 @@ package struct CredentialFiles: Sendable {
     let path = verified.credential.path
     let member = try await self.core.requireMember()
     // This member must know all removals of credentials that another member has acknowledged.
-    do { try await member.waitUntilCurrent() } catch {
-      throw FilesystemError(error, sectorSize: member.sectorSize)
-    }
+    do { try await member.waitUntilCurrent() } catch { throw member.failure(error) }
     // The caller must be able to reach the directory. This process need not: directories can be closed to it.
     let walker: CallerIdentity = becomesOwner ? .principal(self.core.identity.path) : request.caller
     let place: ResolvedPath = try await self.core.resolvedPath(

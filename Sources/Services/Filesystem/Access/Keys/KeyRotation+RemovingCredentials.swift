@@ -41,9 +41,7 @@ extension KeyRotation {
       }
     }
     if let former {
-      do { try await member.credentialRemovals.announceRemoval(of: former) } catch {
-        throw FilesystemError(error, sectorSize: member.sectorSize)
-      }
+      do { try await member.credentialRemovals.announceRemoval(of: former) } catch { throw member.failure(error) }
     }
     let keyID = file.map { Digest32(sha256: $0.claims.agreementKey.x963Representation) }
     // A login holds no keys, so it could open nothing.

@@ -25,7 +25,7 @@ struct RemovalReports: Sendable {
           try await volume.report(removal, by: self.core.identity)
           progress.updateRekeyMemory { $0.reportedTo.insert(cluster.generation) }
         } catch {
-          throw FilesystemError(error, sectorSize: volume.sectorSize)
+          throw volume.failure(error)
         }
       } catch {
         failure = failure ?? error

@@ -36,7 +36,7 @@ final class InodeNumberAllocator: Sendable {
           return .failure(error)
         }
       }
-      do { try result.get() } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+      do { try result.get() } catch { throw volume.failure(error) }
     }
   }
 

@@ -30,16 +30,14 @@ struct OperationResults: Sendable {
     guard let operation else { return nil }
     var bytes: [UInt8]?
     let own: any Volume = try await self.filesystem.volumes.volume(of: self.filesystem.sectors.generation)
-    do { bytes = try await own.result(of: operation.id, by: operation.principal) } catch {
-      throw FilesystemError(error, sectorSize: own.sectorSize)
-    }
+    do { bytes = try await own.result(of: operation.id, by: operation.principal) } catch { throw own.failure(error) }
     if bytes == nil, generation != own.generation {
       // Sessions are opened at this process's own cluster. Another cluster knows a session only after completing an
       // operation of it. If it has forgotten the session since, it refuses to register it again, so the operation is
       // not applied twice.
       let volume: any Volume = try await self.filesystem.volumes.volume(of: generation)
       do { bytes = try await volume.result(of: operation.id, by: operation.principal) } catch {
-        if error != .sessionUnknown { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+        if error != .sessionUnknown { throw volume.failure(error) }
       }
     }
     guard let stored = bytes.map(StoredResult.init(bytes:)) else { return nil }
@@ -91,7 +89,7 @@ struct OperationResults: Sendable {
         guard case .applied = try await volume.perform(commit, by: self.filesystem.identity) else { return nil }
         return false
       } catch {
-        throw FilesystemError(error, sectorSize: volume.sectorSize)
+        throw volume.failure(error)
       }
     }
   }
@@ -105,7 +103,7 @@ struct OperationResults: Sendable {
     commit.operations = [.init(id: operation.id, result: Self.encode(file), requestDigest: digest)]
     commit.isForOtherCallers = true
     do throws(SectorError) { _ = try await volume.perform(commit, by: self.filesystem.identity) } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
   }
 

@@ -50,7 +50,7 @@ struct EntryBatch: Sendable {
     let volume: any Volume = try await core.volumes.volume(of: generation)
     let records: [InodeRecord?]
     do throws(SectorError) { records = try await volume.records(for: query, workers: core.content.workers) } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
     try core.finishRead(from: generation)
     return records

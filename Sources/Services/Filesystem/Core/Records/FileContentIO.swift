@@ -70,7 +70,7 @@ final class FileContentIO: Sendable {
     let volume = try await self.volumes.volume(of: file)
     do { return try await volume.read(file, level: level, indexes: indexes, version: version) } catch {
       if try await self.volumes.isCausedByRemoval(error, of: file, in: volume) { throw .sector(.notFound(file)) }
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
   }
 

@@ -25,7 +25,7 @@ struct HandoverCost: Sendable {
     let volume: any Volume = try await core.volumes.volume(of: folder)
     let space: UsableSpace
     do { space = try await volume.space(below: folder, owners: [manager], for: core.identity) } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
     guard let (quota, used) = space.limits.first(where: \.quota.isForOwner) else { return .max }
     return quota.limit - min(used, quota.limit)

@@ -164,7 +164,7 @@ package final class AncestorCache: Sendable {
         ReadConfirmation.requireNewConfirmation()
         if let record { try await volume.verify(record) }
       } catch {
-        throw FilesystemError(error, sectorSize: volume.sectorSize)
+        throw volume.failure(error)
       }
       guard let record else { throw .dataLoss(next, .missing) }
       records.append(record)

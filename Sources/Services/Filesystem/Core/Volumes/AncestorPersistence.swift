@@ -46,7 +46,7 @@ package struct AncestorPersistence: Sendable {
       let reader = HomeContentFetcher(volume: volume, home: home, former: former)
       self.core.ancestors.homeWithContent = .init(home: home, content: try await reader.read())
     } catch let error as SectorError {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     } catch let error as IntegrityError {
       throw FilesystemError(error, file: home.fileID, sectorSize: part.sectorSize)
     } catch {

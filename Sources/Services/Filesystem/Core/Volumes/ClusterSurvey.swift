@@ -63,7 +63,7 @@ struct ClusterSurvey<Answer: Sendable>: Sendable {
     -> (Answer, children: [ChildCluster])
   {
     let volume: any Volume = try await core.volumes.volume(of: cluster.generation)
-    do { return try await ask(volume) } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+    do { return try await ask(volume) } catch { throw volume.failure(error) }
   }
 }
 

@@ -256,4 +256,7 @@ package protocol RemoteVolumeSource: Sendable {
 
 extension Volume {
   package func preferLeader(_ leader: TreePath) {}
+
+  /// The error of this volume as a caller gets it, with the offset in bytes if a block is damaged.
+  func failure(_ error: SectorError) -> FilesystemError { FilesystemError(error, sectorSize: self.sectorSize) }
 }

@@ -82,7 +82,7 @@ final class VolumeTable: Sendable {
       throw .sector(.unreachable(generation))
     }
     do { return try await others.volume(generation, serving: directory.path, directory.id) } catch {
-      throw FilesystemError(error, sectorSize: self.own.sectorSize)
+      throw self.own.failure(error)
     }
   }
 
@@ -138,11 +138,11 @@ extension VolumeTable {
 
   private func isGone(_ file: FileID, from volume: any Volume) async throws(FilesystemError) -> Bool {
     do throws(SectorError) { return try await volume.record(file) == nil } catch {
-      guard case .permissionDenied = error else { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+      guard case .permissionDenied = error else { throw volume.failure(error) }
     }
     // Only a filesystem service of the home may ask this. So it throws if this process has lost its credential.
     do throws(SectorError) { _ = try await volume.holdsCredentials(atOrBelow: self.home) } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
     return true
   }

@@ -97,7 +97,7 @@ package struct AttributeOperations: Sendable {
     let storage: (any Volume)? = try await self.volumeForWrites(to: known.record, at: place.path)
     let volume: any Volume = storage ?? self.core.sectors
     let usage: VolumeUsage
-    do { usage = try await volume.usage() } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+    do { usage = try await volume.usage() } catch { throw volume.failure(error) }
     let limits: [Quota]? = try? await storage?.quotas(covering: file.fileID, owner: owner, for: self.core.identity)
     let (trash, isOwn) = (try self.trashLedger.usage, volume.generation == self.core.sectors.generation)
     let mayAddFiles: Bool =

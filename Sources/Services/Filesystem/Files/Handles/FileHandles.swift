@@ -62,7 +62,7 @@ struct FileHandles: Sendable {
       guard let record = try await member.possiblyStaleRecord(file.fileID) else { return false }
       return file.callerLostAllAccess(by: record.attributes.part.rules)
     } catch {
-      throw FilesystemError(error, sectorSize: member.sectorSize)
+      throw member.failure(error)
     }
   }
 
@@ -125,9 +125,7 @@ struct FileHandles: Sendable {
     async throws(FilesystemError)
   {
     let volume = try await self.core.volumes.volume(of: generation, forwardsCommits: forwards)
-    do { try await volume.keepOpen(opened, closed: []) } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
-    }
+    do { try await volume.keepOpen(opened, closed: []) } catch { throw volume.failure(error) }
   }
 
   /// Tells a file's cluster that the file is open; false if the cluster refuses that because the file was removed.
@@ -268,7 +266,7 @@ struct FileHandles: Sendable {
     let volume = try await self.core.volumes.volume(of: file)
     do { return try await volume.changeLock(request, on: file) } catch {
       guard try await self.core.volumes.isCausedByRemoval(error, of: file, in: volume) else {
-        throw FilesystemError(error, sectorSize: volume.sectorSize)
+        throw volume.failure(error)
       }
       guard request.kind == nil else { throw .sector(.notFound(file)) }
       // Releasing succeeds, as in this process's own cluster. The stored locks end with their lease.
@@ -282,7 +280,7 @@ struct FileHandles: Sendable {
     let volume = try await self.core.volumes.volume(of: file.generation, forwardsCommits: true)
     do { return try await volume.conflictingLock(against: request, on: file) } catch {
       if try await self.core.volumes.isCausedByRemoval(error, of: file, in: volume) { return nil }
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
   }
 }

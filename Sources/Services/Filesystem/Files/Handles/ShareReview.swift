@@ -148,13 +148,11 @@ struct ShareReview: Sendable {
   /// A member's own copy is new enough, because the member was up to date when it permitted the use.
   private func record(_ id: FileID) async throws(FilesystemError) -> InodeRecord? {
     if let member = self.core.role.replica(of: id.generation) {
-      do { return try await member.possiblyStaleRecord(id) } catch {
-        throw FilesystemError(error, sectorSize: member.sectorSize)
-      }
+      do { return try await member.possiblyStaleRecord(id) } catch { throw member.failure(error) }
     }
     guard let record = try await self.core.newestRecord(id) else { return nil }
     let volume: any Volume = try await self.core.volumes.volume(of: id)
-    do { try await volume.verify(record) } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+    do { try await volume.verify(record) } catch { throw volume.failure(error) }
     return record
   }
 }

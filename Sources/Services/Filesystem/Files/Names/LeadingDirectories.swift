@@ -104,7 +104,7 @@ struct LeadingDirectories: Sendable {
       let holdsCredentials: Bool = try await volume.holdsCredentials(atOrBelow: entry.fileID)
       return (entry.name, .success(holdsCredentials))
     } catch {
-      return (entry.name, .failure(FilesystemError(error, sectorSize: volume.sectorSize)))
+      return (entry.name, .failure(volume.failure(error)))
     }
   }
 
@@ -125,7 +125,7 @@ struct LeadingDirectories: Sendable {
     do throws(SectorError) {
       folders = try await volume.shares(of: user, onlyHandovers: false, for: self.core.identity).folders
     } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
     for folder in folders {
       try await WalkStep.begin()

@@ -26,7 +26,7 @@ struct SearchGuide: Sendable {
       try await member.waitUntilCurrent()
       if checksKeys { self.inodes = try await CutOffDirectories.withAncestors(in: member) }
     } catch {
-      throw FilesystemError(error, sectorSize: member.sectorSize)
+      throw member.failure(error)
     }
     let valid: [CredentialEntry] = member.credentials.all
     self.credentials = Dictionary(grouping: valid) { $0.path.parent ?? .root }
@@ -43,7 +43,7 @@ struct SearchGuide: Sendable {
     guard let member = core.role.replica(of: core.sectors.generation), try await core.ownsRootDirectory(caller) else {
       return
     }
-    do { try await member.waitUntilCurrent() } catch { throw FilesystemError(error, sectorSize: member.sectorSize) }
+    do { try await member.waitUntilCurrent() } catch { throw member.failure(error) }
     self.marked = try? await MarkedDirectories(member.store, within: MarkedDirectories.timeInCallMax)
     if self.marked?.isComplete == true { self.generation = member.generation }
   }

@@ -180,9 +180,7 @@ package struct PendingCollector: Sendable {
     let record: InodeRecord?
     if let member = self.core.role.replica(of: file.generation) {
       // A slightly stale copy is enough: cleanup later deletes the files that this misses.
-      do { record = try await member.possiblyStaleRecord(file) } catch {
-        throw FilesystemError(error, sectorSize: member.sectorSize)
-      }
+      do { record = try await member.possiblyStaleRecord(file) } catch { throw member.failure(error) }
     } else {
       record = try await self.core.newestRecord(file)
     }

@@ -79,9 +79,7 @@ struct DrainSpaceCheck: Sendable {
     while self.member.store.hasUncountedQuotas {
       progress.set(step: "counting files for limits")
       try await progress.throttle(bytes: 0)
-      do { try await self.member.quotas.countNextInodesForQuotas() } catch {
-        throw FilesystemError(error, sectorSize: self.member.sectorSize)
-      }
+      do { try await self.member.quotas.countNextInodesForQuotas() } catch { throw self.member.failure(error) }
     }
   }
 
@@ -91,7 +89,7 @@ struct DrainSpaceCheck: Sendable {
       let ofOwners: [Quota] = try await self.member.quotas.all().filter(\.isForOwner)
       return try await self.member.quotas.possiblyStaleQuotas(covering: self.directory.fileID, owner: nil) + ofOwners
     } catch {
-      throw FilesystemError(error, sectorSize: self.member.sectorSize)
+      throw self.member.failure(error)
     }
   }
 

@@ -28,7 +28,7 @@ struct DrainedLimits: Sendable {
       offered = try await volume.quotaSettings(for: filesystem.identity)
       present = try await member.quotas.all()
     } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
     if offered.isEmpty { return }
     let owners = try await filesystem.knownOwners()

@@ -141,7 +141,7 @@ package struct Drains: Sendable {
     guard let volume = try await self.volumeToDrain(path, file) else { throw .drainRefused(.finishing) }
     do { try await volume.setFreeze(.open, by: self.core.identity) } catch {
       if case .invalid = error { throw FilesystemError.drainRefused(.finishing) }
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
     try await DrainStaging(drains: self, drainedDirectory: file).remove()
   }
@@ -161,7 +161,7 @@ package struct Drains: Sendable {
   func frozenGeneration(_ path: TreePath, _ file: FileID) async throws(FilesystemError) -> Generation? {
     guard let volume = try await self.volumeToDrain(path, file) else { return nil }
     do { return try await volume.freezeState() == .frozen ? volume.generation : nil } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
+      throw volume.failure(error)
     }
   }
 
@@ -268,7 +268,7 @@ package struct Drains: Sendable {
       return ""
     }
     let volume = try await self.core.volumes.volume(of: generation)
-    func translate(_ error: SectorError) -> FilesystemError { FilesystemError(error, sectorSize: volume.sectorSize) }
+    func translate(_ error: SectorError) -> FilesystemError { volume.failure(error) }
     var state: FreezeState
     do { state = try await volume.freezeState() } catch { throw translate(error) }
     var problem: String?

@@ -237,7 +237,7 @@ struct RoomMaker: Sendable {
   /// Calls the cluster's sector service, and converts its errors.
   func ask<Value>(_ body: (any Volume) async throws(SectorError) -> Value) async throws(FilesystemError) -> Value {
     let volume: any Volume = try await self.filesystem.volumes.volume(of: self.generation)
-    do { return try await body(volume) } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+    do { return try await body(volume) } catch { throw volume.failure(error) }
   }
 }
 

@@ -83,7 +83,7 @@ struct SpaceCheck: Sendable {
       return try await UsableSpace(
         below: self.directory, owners: owners, except: self.request.upload?.file, in: replica)
     } catch {
-      throw FilesystemError(error, sectorSize: self.volume.sectorSize)
+      throw self.volume.failure(error)
     }
   }
 
@@ -91,9 +91,7 @@ struct SpaceCheck: Sendable {
   private func freeDiskByteCount() async throws(FilesystemError) -> UInt64 {
     let core: Filesystem = self.core
     let first: UInt64
-    do { first = try await self.volume.usage().freeBytes } catch {
-      throw FilesystemError(error, sectorSize: self.volume.sectorSize)
-    }
+    do { first = try await self.volume.usage().freeBytes } catch { throw self.volume.failure(error) }
     if first >= self.byteCount { return first }
     let members: [KnownProcess] = await core.members(of: self.volume.generation)
     let others: [KnownProcess] = members.filter { $0.path != core.identity.path }
