@@ -48,11 +48,9 @@ extension Node {
       services.append(
         UntilShutdown(
           GatewayClusterWatch(components: gateway, end: context.end, jobs: context.jobs, logger: self.logger).run))
-      services.append(
-        UntilShutdown(
-          SiteEntryRepair(scan: SiteEntryScan(gateway.filesystem.core), jobs: context.jobs, logger: self.logger).run))
-      services.append(
-        UntilShutdown(TrashCleanup(filesystem: gateway.filesystem, jobs: context.jobs, logger: self.logger).run))
+    }
+    if let filesystem = components.filesystem {
+      services.append(UntilShutdown(FilesystemUpkeep(filesystem: filesystem, jobs: context.jobs, logger: self.logger).run))
     }
     services += [UntilShutdown(self.addressPublisher(server).run), self.outboundLinkService(server)]
     services.append(
@@ -172,7 +170,6 @@ extension Node {
       services += [
         UntilShutdown(
           MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, jobs: jobs, logger: self.logger).run),
-        UntilShutdown(SiteEntryRepair(scan: SiteEntryScan(filesystem.core), jobs: jobs, logger: self.logger).run),
         UntilShutdown { await filesystem.taskRunner.runTasks(jobs) },
         UntilShutdown { [own = server.context.identity.credential] in
           await Worker("storing renewed certificates", every: .seconds(1)).run { round in
@@ -181,7 +178,6 @@ extension Node {
             await filesystem.credentials.own.storeNotedRenewals()
           }
         },
-        UntilShutdown(TrashCleanup(filesystem: filesystem, jobs: jobs, logger: self.logger).run),
       ]
     }
     return services

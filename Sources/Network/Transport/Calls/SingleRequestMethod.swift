@@ -58,8 +58,3 @@ package struct SingleRequestMethod: Sendable {
     do { return try Request(serializedBytes: bytes) } catch { throw RPCError(MessageRefusal.malformed.status) }
   }
 }
-
-/// A service whose handler offers methods that take one message.
-package protocol SingleRequestMethodProvider {
-  var singleRequestMethods: [SingleRequestMethod] { get }
-}

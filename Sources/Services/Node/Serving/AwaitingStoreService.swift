@@ -16,19 +16,24 @@ struct AwaitingStoreService: RegistrableRPCService {
     + Blocktree_V1_InvitationService.Method.descriptors
 
   func registerMethods<Transport: ServerTransport>(with router: inout RPCRouter<Transport>) {
-    for method in Self.methods where method != NodeProofs.method {
+    router.refuse(Self.methods) { context in
+      // Only other processes can connect with a credential. They take this answer for that of a process without a
+      // store, and ask the next one at once.
+      context.caller.credential == nil
+        ? RPCError(SectorError.notServing) : RPCError(code: .unimplemented, message: "This node has no store yet.")
+    }
+  }
+}
+
+extension RPCRouter {
+  /// Answers all these methods with an error, except the node's proof.
+  mutating func refuse(_ methods: [MethodDescriptor], with refusal: @escaping @Sendable (ServerContext) -> RPCError) {
+    for method in methods where method != NodeProofs.method {
       // No request is read, so its type does not matter.
-      router.registerHandler(
+      self.registerHandler(
         forMethod: method, deserializer: ProtobufDeserializer<Blocktree_V1_StatRequest>(),
         serializer: ProtobufSerializer<Blocktree_V1_StatResponse>()
-      ) { _, context in
-        // Only other processes can connect with a credential. They take this answer for that of a process without a
-        // store, and ask the next one at once.
-        guard context.caller.credential == nil else {
-          throw RPCError(code: .unimplemented, message: "This node has no store yet.")
-        }
-        throw SectorError.notServing
-      }
+      ) { _, context in throw refusal(context) }
     }
   }
 }

@@ -40,13 +40,12 @@ struct HealthService: Grpc_Health_V1_Health.SimpleServiceProtocol {
   }
 }
 
-extension HealthService: SingleRequestMethodProvider {
-  var singleRequestMethods: [SingleRequestMethod] {
-    [
-      .init(Grpc_Health_V1_Health.Method.Check.descriptor) { try await self.check(request: $0, context: $1) },
-      .init(Grpc_Health_V1_Health.Method.Watch.descriptor) {
-        try await self.watch(request: $0, response: $1, context: $2)
-      },
-    ]
+extension HealthService: CallTable {
+  private typealias Method = Grpc_Health_V1_Health.Method
+
+  var unaryCalls: [UnaryCall] { [UnaryCall(Method.Check.descriptor) { try await self.check(request: $0, context: $1) }] }
+
+  var serverStreamingCalls: [SingleRequestMethod] {
+    [.init(Method.Watch.descriptor) { try await self.watch(request: $0, response: $1, context: $2) }]
   }
 }

@@ -30,14 +30,6 @@ struct LeftOutService: RegistrableRPCService {
       GoogleRPCStatus(
         .unavailable, "The cluster was restored without this node, which keeps its store, and does not serve.",
         reason: "NOT_SERVING", metadata))
-    for method in Self.methods where method != NodeProofs.method {
-      // No request is read, so its type does not matter.
-      router.registerHandler(
-        forMethod: method, deserializer: ProtobufDeserializer<Blocktree_V1_StatRequest>(),
-        serializer: ProtobufSerializer<Blocktree_V1_StatResponse>()
-      ) { _, _ in
-        throw refusal
-      }
-    }
+    router.refuse(Self.methods) { _ in refusal }
   }
 }

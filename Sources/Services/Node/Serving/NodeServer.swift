@@ -73,10 +73,9 @@ extension Node {
     handlers.append(
       links.handler(outboundLinks, transport, components.clients?.discovery.operators, pool: context.network.pool))
     handlers += try self.standardHandlers(describing: handlers, components, context)
-    let tables: [OperationTable] = components.clients?.files.map { [.files($0), .webLinks($0)] } ?? []
-    transport.serveWithoutRuntime(
-      (handlers as [Any] + tables).flatMap { ($0 as? any SingleRequestMethodProvider)?.singleRequestMethods ?? [] },
-      tables.flatMap(\.clientStreamingCalls))
+    var tables: [any CallTable] = handlers.compactMap { $0 as? any CallTable }
+    if let files = components.clients?.files { tables += [OperationTable.files(files), OperationTable.webLinks(files)] }
+    transport.serveWithoutRuntime(tables.flatMap(\.singleRequestMethods), tables.flatMap(\.clientStreamingCalls))
     return NodeServer(
       context: context, components: components, transport: transport,
       server: GRPCServer(
