@@ -50,7 +50,8 @@ extension Node {
           GatewayClusterWatch(components: gateway, end: context.end, jobs: context.jobs, logger: self.logger).run))
     }
     if let filesystem = components.filesystem {
-      services.append(UntilShutdown(FilesystemUpkeep(filesystem: filesystem, jobs: context.jobs, logger: self.logger).run))
+      services.append(
+        UntilShutdown(FilesystemUpkeep(filesystem: filesystem, jobs: context.jobs, logger: self.logger).run))
     }
     services += [UntilShutdown(self.addressPublisher(server).run), self.outboundLinkService(server)]
     services.append(

@@ -43,7 +43,9 @@ struct HealthService: Grpc_Health_V1_Health.SimpleServiceProtocol {
 extension HealthService: CallTable {
   private typealias Method = Grpc_Health_V1_Health.Method
 
-  var unaryCalls: [UnaryCall] { [UnaryCall(Method.Check.descriptor) { try await self.check(request: $0, context: $1) }] }
+  var unaryCalls: [UnaryCall] {
+    [UnaryCall(Method.Check.descriptor) { try await self.check(request: $0, context: $1) }]
+  }
 
   var serverStreamingCalls: [SingleRequestMethod] {
     [.init(Method.Watch.descriptor) { try await self.watch(request: $0, response: $1, context: $2) }]

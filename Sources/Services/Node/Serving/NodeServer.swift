@@ -74,7 +74,9 @@ extension Node {
       links.handler(outboundLinks, transport, components.clients?.discovery.operators, pool: context.network.pool))
     handlers += try self.standardHandlers(describing: handlers, components, context)
     var tables: [any CallTable] = handlers.compactMap { $0 as? any CallTable }
-    if let files = components.clients?.files { tables += [OperationTable.files(files), OperationTable.webLinks(files)] }
+    if let files = components.clients?.files {
+      tables += [OperationTable.files(files), OperationTable.webLinks(files)]
+    }
     transport.serveWithoutRuntime(tables.flatMap(\.singleRequestMethods), tables.flatMap(\.clientStreamingCalls))
     return NodeServer(
       context: context, components: components, transport: transport,

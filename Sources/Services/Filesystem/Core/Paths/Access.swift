@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import Trust
 internal import Foundation
 internal import Inodes
 internal import Sectors
+package import Trust
 
 extension Filesystem {
   /// Requires a permission for a file; see ``permits(_:of:at:for:)``.
@@ -119,4 +119,11 @@ extension Filesystem {
     credential.keyID == self.identity.keyID
       || self.role.confirms(credential, self.remoteLookups)
   }
+}
+
+/// Where a file lies in a share.
+struct ShareLocation: Hashable, Sendable {
+  let directory: FileID
+  /// The innermost shared folder, or the home if that folder lies above it.
+  let folder: FileID
 }

@@ -58,3 +58,11 @@ package struct AttributeChange: Hashable, Sendable {
     }
   }
 }
+
+extension TrashRule {
+  /// This stored rule of a directory; nil if it is a copy that is no longer needed, and may be stale.
+  func applying(to directory: InodeRecord, in home: FilesystemHome) -> TrashRule? {
+    !self.isInherited || directory.attributes.part.servedByGeneration != nil || directory.fileID == home.fileID
+      ? self : nil
+  }
+}
