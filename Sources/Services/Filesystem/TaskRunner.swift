@@ -3,8 +3,6 @@
 internal import GRPCProtobuf
 internal import Sectors
 package import Support
-internal import Trust
-internal import Inodes
 
 /// Runs the stored tasks while this process leads its cluster.
 package struct TaskRunner: Sendable {

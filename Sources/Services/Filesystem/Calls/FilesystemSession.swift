@@ -8,7 +8,6 @@ internal import Sectors
 internal import SwiftProtobuf
 internal import Traces
 internal import Transport
-internal import Trust
 
 /// The filesystem's operations on a session stream.
 struct FilesystemSession: SessionService {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import GRPCCore
-internal import Sectors
 internal import Transport
 internal import Trust
 

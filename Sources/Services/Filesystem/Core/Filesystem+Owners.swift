@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 package import Trust
 
 /// The owners of a process's home and of the root directory, as far as the process knows. They may be stale.

@@ -2,7 +2,6 @@
 
 internal import Crypto
 package import Inodes
-internal import Sectors
 package import Transport
 package import Trust
 

@@ -4,12 +4,9 @@ internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import Filesystem
 internal import Inodes
-internal import Links
 internal import Logging
-internal import Replication
 internal import Sectors
 internal import Support
-internal import SwiftProtobuf
 internal import Transport
 internal import Trust
 

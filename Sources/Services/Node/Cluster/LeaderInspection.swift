@@ -2,7 +2,6 @@
 
 internal import BlocktreeSchema
 internal import GRPCCore
-internal import Sectors
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust

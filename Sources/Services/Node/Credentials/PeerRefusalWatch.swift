@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-internal import Links
 internal import Logging
 internal import Support
 internal import Transport

@@ -1,12 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import GRPCCore
 internal import GRPCProtobuf
-internal import Links
 internal import Logging
-internal import Sectors
 internal import Support
 internal import Transport
 internal import Trust

@@ -3,7 +3,6 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
-internal import Inodes
 internal import Logging
 internal import Raft
 internal import Replication

@@ -4,9 +4,7 @@ internal import Filesystem
 internal import Inodes
 internal import Logging
 internal import NIOPosix
-internal import Sectors
 internal import Support
-internal import Trust
 
 /// Stores copies of the parent cluster's records on the node's disk, for the next start: see ``ParentCacheFile``. A
 /// full disk or a damaged file is not an error; the process must then reach the parent cluster before it serves.

@@ -5,9 +5,7 @@ internal import Filesystem
 internal import GRPCCore
 internal import Logging
 internal import NIOPosix
-internal import Sectors
 internal import Support
-internal import SwiftProtobuf
 internal import Trust
 
 /// Finds the processes of another cluster. Stores them in memory, and in the node's `node.json` for the next start.

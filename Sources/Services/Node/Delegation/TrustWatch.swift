@@ -7,7 +7,6 @@ internal import GRPCCore
 internal import Logging
 internal import NIOPosix
 internal import Support
-internal import SwiftProtobuf
 internal import Transport
 internal import Trust
 

@@ -3,7 +3,6 @@
 internal import BlocktreeSchema
 internal import Discovery
 internal import GRPCCore
-internal import Inodes
 internal import Routes
 internal import Sectors
 internal import SwiftProtobuf

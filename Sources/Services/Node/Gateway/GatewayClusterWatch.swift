@@ -3,9 +3,7 @@
 internal import Filesystem
 internal import Inodes
 internal import Logging
-internal import Sectors
 internal import Support
-internal import Trust
 
 /// Keeps a gateway's data about other clusters up to date: the permissions of the directories above, the processes, and
 /// the cluster that serves its home. When that cluster changes, the node restarts.

@@ -4,7 +4,6 @@ internal import Filesystem
 internal import Inodes
 internal import Logging
 internal import NIOCore
-internal import Relay
 internal import Sectors
 internal import ServiceLifecycle
 internal import Trust

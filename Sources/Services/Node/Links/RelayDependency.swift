@@ -6,7 +6,6 @@ internal import Links
 internal import Sectors
 internal import ServiceLifecycle
 internal import Support
-internal import SwiftProtobuf
 internal import Transport
 internal import Trust
 

@@ -5,7 +5,6 @@ internal import BlocktreeSchema
 internal import Discovery
 internal import Filesystem
 internal import GRPCCore
-internal import Links
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust

@@ -6,7 +6,6 @@ internal import Inodes
 internal import SectorStore
 internal import Sectors
 internal import SnapshotItems
-internal import Trust
 
 /// The files that a restore could not bring back, because its source is damaged.
 package struct RestoreLosses: Sendable {

@@ -9,7 +9,6 @@ internal import Inodes
 internal import SectorStore
 internal import Sectors
 internal import Support
-internal import Transport
 internal import Trust
 
 /// Issues the credentials that a restored root cluster lacks, and writes them into its store.

@@ -4,9 +4,7 @@ internal import BlocktreeSchema
 internal import GRPCCore
 internal import NIOCore
 internal import NIOPosix
-internal import Sectors
 internal import Support
-internal import SwiftProtobuf
 internal import Transport
 internal import Trust
 

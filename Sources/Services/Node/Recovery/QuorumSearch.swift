@@ -2,9 +2,7 @@
 
 internal import BlocktreeSchema
 internal import GRPCCore
-internal import Sectors
 internal import Support
-internal import SwiftProtobuf
 internal import Transport
 internal import Trust
 

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Support
 internal import Transport
 internal import Trust
 

@@ -6,7 +6,6 @@ internal import GRPCCore
 internal import NIOCore
 internal import NIOPosix
 internal import Sectors
-internal import Support
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust

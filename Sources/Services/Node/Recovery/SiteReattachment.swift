@@ -3,7 +3,6 @@
 internal import BlocktreeClient
 internal import Filesystem
 internal import FoundationEssentials
-internal import Inodes
 internal import SectorStore
 internal import Sectors
 internal import Support

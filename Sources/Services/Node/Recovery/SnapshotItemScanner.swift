@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Backups
-internal import BlocktreeClient
 internal import SectorStore
 internal import SnapshotItems
 

@@ -2,8 +2,6 @@
 
 internal import BlocktreeClient
 internal import Filesystem
-internal import Inodes
-internal import Raft
 internal import SectorStore
 internal import Sectors
 internal import Support

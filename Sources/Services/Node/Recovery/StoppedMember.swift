@@ -6,7 +6,6 @@ internal import NIOPosix
 internal import Raft
 internal import SectorStore
 internal import Sectors
-internal import Support
 internal import Transport
 internal import Trust
 

@@ -4,7 +4,6 @@ internal import Discovery
 internal import Filesystem
 internal import NIOPosix
 internal import Relay
-internal import Sectors
 internal import Transport
 internal import Trust
 

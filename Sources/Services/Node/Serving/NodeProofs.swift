@@ -7,7 +7,6 @@ internal import GRPCCore
 internal import GRPCProtobuf
 internal import Inodes
 internal import Sectors
-internal import SwiftProtobuf
 internal import Trust
 
 /// Answers `GetNodeProof` from this node's memory, so also without a quorum.

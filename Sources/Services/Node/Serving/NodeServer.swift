@@ -1,14 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-internal import Discovery
 internal import Filesystem
 internal import GRPCCore
 internal import Inodes
 internal import Links
 internal import Relay
 internal import Sectors
-internal import Traces
 internal import Transport
 internal import Trust
 

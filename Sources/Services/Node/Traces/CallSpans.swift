@@ -4,7 +4,6 @@ internal import BlocktreeSchema
 internal import GRPCCore
 internal import SwiftProtobuf
 internal import Traces
-internal import Transport
 internal import Trust
 
 /// Begins a span for each sampled call. The services themselves begin spans for the operations of session streams.

@@ -10,7 +10,6 @@ internal import Pacing
 internal import SectorStore
 internal import Sectors
 private import Support
-internal import Transport
 internal import Trust
 
 /// The client library has another type with this name.

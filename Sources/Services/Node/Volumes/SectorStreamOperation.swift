@@ -4,7 +4,6 @@ internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import GRPCCore
 internal import SwiftProtobuf
-internal import Traces
 
 /// An operation of the sector service, with its trace.
 struct SectorStreamOperation: SessionOperation {

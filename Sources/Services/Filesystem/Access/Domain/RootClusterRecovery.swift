@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Inodes
-internal import Sectors
 package import Trust
 
 /// Gives a process and the domain's owner new keys, in a copy of the root cluster's records. It needs only the root

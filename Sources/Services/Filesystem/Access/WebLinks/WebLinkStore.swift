@@ -2,7 +2,6 @@
 
 internal import BlocktreeSchema
 internal import Crypto
-internal import Foundation
 internal import Inodes
 internal import Sectors
 internal import SwiftProtobuf

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 internal import Trust
 
 /// The files along a path, as the root cluster finds them in all clusters. Symbolic links and the trash end the path.

@@ -2,7 +2,6 @@
 
 internal import BlocktreeSchema
 internal import Inodes
-internal import SwiftProtobuf
 internal import Trust
 
 /// A request about one file, which it can name by id.

@@ -3,7 +3,6 @@
 internal import BlocktreeSchema
 internal import Foundation
 internal import Inodes
-internal import Sectors
 internal import SwiftProtobuf
 internal import Trust
 

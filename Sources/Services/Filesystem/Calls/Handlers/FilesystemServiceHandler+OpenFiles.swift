@@ -7,7 +7,6 @@ internal import GRPCCore
 internal import Inodes
 internal import Sectors
 internal import SwiftProtobuf
-internal import Transport
 internal import Trust
 
 /// Operations on open files, for unary calls and session streams.

@@ -5,7 +5,6 @@ internal import Foundation
 internal import Inodes
 internal import SwiftProtobuf
 internal import Sectors
-internal import Transport
 internal import Trust
 
 /// Operations on names and attributes.

@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-internal import Foundation
 internal import GRPCCore
 internal import Inodes
 internal import Sectors
 internal import SwiftProtobuf
-internal import Transport
 internal import Trust
 
 extension FilesystemServiceHandler {

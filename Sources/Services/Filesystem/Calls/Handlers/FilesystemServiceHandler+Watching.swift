@@ -7,7 +7,6 @@ internal import Inodes
 internal import Sectors
 internal import Support
 internal import SwiftProtobuf
-internal import Transport
 internal import Trust
 
 extension FilesystemServiceHandler {

@@ -4,7 +4,6 @@ package import BlocktreeSchema
 internal import Foundation
 internal import Inodes
 internal import SwiftProtobuf
-internal import Sectors
 package import Traces
 package import Transport
 package import Trust

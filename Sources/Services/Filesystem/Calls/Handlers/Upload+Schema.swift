@@ -1,10 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-internal import Foundation
 internal import GRPCCore
 internal import Inodes
-internal import Sectors
 internal import Transport
 internal import Trust
 

@@ -6,7 +6,6 @@ internal import GRPCCore
 internal import GRPCProtobuf
 internal import Inodes
 internal import Sectors
-internal import Trust
 
 /// One call of a resumable upload. The caller must end it with ``finish()`` or ``end(after:)``.
 struct UploadCall: Sendable {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-internal import Sectors
 internal import SwiftProtobuf
 internal import Trust
 

@@ -1,8 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
-internal import Sectors
-
 /// Decides when a key has sealed so many sectors that it must be replaced.
 ///
 /// Sectors are sealed with random 96-bit nonces. A key must not seal more than 2^32 sectors, to keep the chance of a

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Sectors
 private import Support
 internal import Trust
 

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 internal import Trust
 
 // A request can name a file by its id, wherever the file is now. Permissions still depend on the path that leads there.

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 internal import Trust
 
 /// Recognizes the staging directory of a drain, which paths must not enter.

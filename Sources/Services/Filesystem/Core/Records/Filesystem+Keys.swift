@@ -2,7 +2,6 @@
 
 internal import Crypto
 internal import Inodes
-internal import Sectors
 private import Support
 internal import Trust
 

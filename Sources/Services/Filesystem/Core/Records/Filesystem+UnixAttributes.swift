@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 internal import Trust
 
 // The owner, group and mode that only Unix machines use are stored as one extended attribute. So releases that do not

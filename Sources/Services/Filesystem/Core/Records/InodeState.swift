@@ -2,7 +2,6 @@
 
 internal import Inodes
 private import Support
-internal import Trust
 
 /// Cached information about one inode: its key and, while the state is in the ``InodeCache``, its verified record, its
 /// tree, and a directory's entries. Everything but the key is a copy of one version in the sector service.

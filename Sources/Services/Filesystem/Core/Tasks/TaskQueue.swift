@@ -3,7 +3,6 @@
 internal import GRPCProtobuf
 internal import Inodes
 internal import Sectors
-internal import Transport
 package import Trust
 
 /// Stores, lists and ends background tasks.

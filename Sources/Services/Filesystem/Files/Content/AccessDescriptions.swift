@@ -3,7 +3,6 @@
 internal import BlocktreeSchema
 internal import Inodes
 internal import SectorStore
-internal import Sectors
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust

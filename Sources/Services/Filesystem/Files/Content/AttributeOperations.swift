@@ -2,7 +2,6 @@
 
 package import Inodes
 package import SectorStore
-internal import Sectors
 package import Trust
 
 /// Reads and changes attributes.

@@ -2,7 +2,6 @@
 
 internal import BlocktreeSchema
 package import Inodes
-private import Sectors
 
 /// The file that a write is expected to replace, or a removal to remove, as the caller last read it. It is checked
 /// against the same record that the commit depends on, so only one of several concurrent changes succeeds.

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 internal import Trust
 
 /// The two ends of a rename, as the lookup found them, and its options.

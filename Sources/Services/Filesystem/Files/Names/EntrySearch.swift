@@ -6,7 +6,6 @@ internal import Inodes
 internal import SectorStore
 internal import Sectors
 internal import Support
-internal import SwiftProtobuf
 internal import Transport
 internal import Trust
 

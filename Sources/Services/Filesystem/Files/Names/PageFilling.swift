@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 internal import Transport
-internal import Trust
 
 /// Fills a page of a large directory, whose files and trash items are mixed in the order of their hashes. One step
 /// reads a limited part of the directory, so it may find only names that the listing leaves out.

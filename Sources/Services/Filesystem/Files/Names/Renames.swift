@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Inodes
-internal import Sectors
 package import Trust
 
 /// Moves and exchanges names.

@@ -4,7 +4,6 @@ package import Actors
 package import Inodes
 package import Sectors
 internal import Support
-internal import Transport
 package import Trust
 
 /// The files that clients have open at this process.

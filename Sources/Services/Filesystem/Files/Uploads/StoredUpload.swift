@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
-internal import Trust
 
 /// The inode of a resumable upload, which passes from one call to the next.
 ///

@@ -2,7 +2,6 @@
 
 internal import Inodes
 internal import SectorStore
-internal import Sectors
 internal import Trust
 
 /// Puts an uploaded file into its directory.

@@ -2,7 +2,6 @@
 
 package import Inodes
 internal import SectorStore
-internal import Sectors
 package import Trust
 
 /// Checks and begins writes of whole files.

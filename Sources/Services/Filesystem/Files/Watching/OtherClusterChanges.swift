@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 
 /// Finds changes of inodes that other clusters store. This process does not have their log, so it reads their records
 /// from time to time.

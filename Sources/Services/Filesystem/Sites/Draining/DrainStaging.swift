@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 internal import Trust
 
 /// The directory that holds the copies of a delegated directory's contents until they replace the originals. It is in

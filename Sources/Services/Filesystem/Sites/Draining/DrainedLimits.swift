@@ -3,7 +3,6 @@
 internal import Inodes
 internal import SectorStore
 internal import Sectors
-internal import Trust
 
 /// Takes over the limits on space of a drained cluster. A drain never raises a limit of the parent cluster.
 struct DrainedLimits: Sendable {

@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 internal import Support
-internal import Transport
 internal import Trust
 
 /// Copies the trash rule from above to each directory that is delegated or has a gateway, and has no rule of its own.

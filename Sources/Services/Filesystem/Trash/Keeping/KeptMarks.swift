@@ -2,7 +2,6 @@
 
 internal import Inodes
 internal import SectorStore
-internal import Sectors
 internal import Trust
 
 /// Sets and clears the two marks of an item in the trash: its ``KeptNote``, and the flag that freezes it.

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 internal import Trust
 
 /// Protects items in the trash from changes around them: from new members, and from a shorter trash rule.

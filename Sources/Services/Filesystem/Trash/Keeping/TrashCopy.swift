@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Trust
 
 /// A copy of a file's content that has no name yet. It goes to the trash in the commit that replaces the file, so a
 /// refused operation leaves no version.

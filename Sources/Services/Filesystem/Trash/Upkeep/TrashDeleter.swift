@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Sectors
 internal import Trust
 
 /// Deletes items in the trash, with the permissions of this process.

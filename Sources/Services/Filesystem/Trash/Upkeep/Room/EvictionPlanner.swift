@@ -4,7 +4,6 @@ internal import Inodes
 internal import SectorStore
 internal import Sectors
 internal import Transport
-internal import Trust
 
 /// Chooses the oldest items in a write's reach whose deletion is certain to end a shortage. Deletes nothing.
 ///

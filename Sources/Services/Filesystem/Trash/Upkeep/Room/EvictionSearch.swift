@@ -2,7 +2,6 @@
 
 internal import Inodes
 internal import SectorStore
-internal import Sectors
 internal import Trust
 
 /// Finds the items in the trash that may reduce a shortage. A removed directory is one item, with all of its contents.
