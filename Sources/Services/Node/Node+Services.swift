@@ -173,10 +173,10 @@ extension Node {
           MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, jobs: jobs, logger: self.logger).run),
         UntilShutdown { await filesystem.taskRunner.runTasks(jobs) },
         UntilShutdown { [own = server.context.identity.credential] in
-          await Worker("storing renewed certificates", every: .seconds(1)).run { round in
+          await Worker("storing renewed certificates", every: .seconds(1)).run(reportingTo: jobs) { round in
             // No handshake shows a node its own certificate. Note it again each minute, in case storing it has failed.
             if round.number % 60 == 0 { cluster.credentials.noteCertificate(own) }
-            await filesystem.credentials.own.storeNotedRenewals()
+            try await filesystem.credentials.own.storeNotedRenewals()
           }
         },
       ]

@@ -44,12 +44,12 @@ package struct OwnCredentials: Sendable {
   }
 
   /// Stores the renewals that this member has seen in handshakes. After a failure, the next handshake tries again.
-  package func storeNotedRenewals() async {
-    for shown in self.core.role.takeRenewals() {
-      try? await Call.worker(forwarding: .commitsAndWaitsForLeader) { () async throws(FilesystemError) in
-        try await self.storeRenewal(shown)
-      }
+  package func storeNotedRenewals() async throws {
+    var failure: (any Error)?
+    await Call.worker(forwarding: .commitsAndWaitsForLeader) {
+      for shown in self.core.role.takeRenewals() { do { try await self.storeRenewal(shown) } catch { failure = error } }
     }
+    if let failure { throw failure }
   }
 
   /// Removes a device or login of the caller's person. Throws `permissionDenied` for all other paths, and for logins.

@@ -76,7 +76,7 @@ struct DeviceCredentialsTests {
         filesystem.group.credentials.noteCertificate(
           try domain.makeAuthority(for: "/").principal(.user, "/ann", keys: keys).credential)
       }
-      await filesystem.parts.credentials.own.storeNotedRenewals()
+      try await filesystem.parts.credentials.own.storeNotedRenewals()
       #expect(filesystem.isConfirmed(device.credential))
     }
   }
@@ -92,7 +92,7 @@ struct DeviceCredentialsTests {
       ) async throws -> Bool {
         let shown = try domain.principal(kind, "\(holder.path)", keys: holder.keys, validity: year, device: device)
         filesystem.group.credentials.noteCertificate(shown.credential)
-        await filesystem.parts.credentials.own.storeNotedRenewals()
+        try await filesystem.parts.credentials.own.storeNotedRenewals()
         return filesystem.group.credentials.entry(holder.path)?.credential.chain == shown.credential.chain
       }
       let login = DeviceClaim(named: "pc", of: ann.file.claims, isLogin: true)
