@@ -36,7 +36,13 @@ struct CallTurnTests {
     CallTurn(principal: try TreePath(parsing: user), abandonment: abandonment)
   }
 
-  private static func useUpSlice() { WorkScheduler.current.noteBegunOperations(CallSlice.operationCountMax) }
+  private static var calls: CallScheduler { get throws { try #require(WorkScheduler.current.calls) } }
+
+  private static func useUpSlice() throws {
+    #expect(try self.calls.beginIfFree(self.turn("/eve")) == true)
+    let end = NIODeadline.now() + .milliseconds(2)
+    while NIODeadline.now() <= end {}
+  }
 
   private func onEventLoop(_ body: @escaping @Sendable (any EventLoop) async throws -> Void) async throws {
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
@@ -49,14 +55,13 @@ struct CallTurnTests {
   @Test("A call waits only if the slice of this round of the loop is used up")
   func slice() async throws {
     try await self.onEventLoop { loop in
-      #expect(WorkScheduler.current.mayBeginCall())
-      Self.useUpSlice()
+      try Self.useUpSlice()
       // Another socket of the same round.
-      WorkScheduler.current.noteSocketRead()
-      #expect(!WorkScheduler.current.mayBeginCall())
+      try Self.calls.noteSocketRead()
+      #expect(try Self.calls.beginIfFree(Self.turn("/ann")) == false)
       try await loop.scheduleTask(in: .milliseconds(1)) {}.futureResult.get()
-      WorkScheduler.current.noteSocketRead()
-      #expect(WorkScheduler.current.mayBeginCall())
+      try Self.calls.noteSocketRead()
+      #expect(try Self.calls.beginIfFree(Self.turn("/ann")) == true)
     }
   }
 
@@ -66,7 +71,7 @@ struct CallTurnTests {
       let step = ReadStep(of: nil, hasBegun: true, abandonment: nil, computesOnEventLoop: false, poolThreadCount: 1)
       let running = [step.turnIfFree(), step.turnIfFree()]
       #expect(step.turnIfFree() == nil)
-      #expect(WorkScheduler.current.mayBeginCall())
+      #expect(try Self.calls.beginIfFree(Self.turn("/ann")) == true)
       for turn in running { turn?.end() }
     }
   }
@@ -77,13 +82,30 @@ struct CallTurnTests {
       let (log, abandonment) = (Log(), CallAbandonment())
       abandonment.abandon()
       let turns = try (0..<100).map { try Self.turn("/bob", $0 == 50 ? abandonment : nil) } + [Self.turn("/ann")]
-      Self.useUpSlice()
+      try Self.useUpSlice()
       await withDiscardingTaskGroup { tasks in
         for (number, turn) in turns.enumerated() {
-          tasks.addTask { if (try? await turn.take()) != nil { log.numbers.append(number) } }
+          tasks.addTask { try? await turn.run { log.numbers.append(number) } }
         }
       }
       #expect(log.numbers == [0, 100] + (1..<100).filter { $0 != 50 })
+    }
+  }
+
+  @Test("A principal with many running operations waits until some end, or have waited long", arguments: [true, false])
+  func running(ends: Bool) async throws {
+    try await self.onEventLoop { _ in
+      let (log, bob, ann) = (Log(), try Self.turn("/bob"), try Self.turn("/ann"))
+      let running = try Self.calls.noteRunning(CallScheduler.runningCountMax, of: bob.principal)
+      await withDiscardingTaskGroup { tasks in
+        tasks.addTask { try? await bob.run { log.numbers.append(0) } }
+        tasks.addTask {
+          try? await ann.run { log.numbers.append(1) }
+          if ends { running.end() }
+        }
+      }
+      #expect(log.numbers == [1, 0])
+      if !ends { running.end() }
     }
   }
 
@@ -91,9 +113,9 @@ struct CallTurnTests {
   func sessions() async throws {
     try await self.onEventLoop { loop in
       let (log, outboxes) = (Log(), (0..<2).map { _ in Outbox<SessionReceiver<Service>.Answer>(countMax: .max) })
-      let messages: [[[UInt8]]] = [[[UInt8](repeating: 1, count: 256), [2], [3], [0]], [[0]]]
+      let messages: [[[UInt8]]] = [[[UInt8](repeating: 1, count: 64), [2], [3], [0]], [[0]]]
       let ports: NIOLoopBound<[StreamPort]> = try await loop.submit {
-        Self.useUpSlice()
+        try Self.useUpSlice()
         let ports = try zip(messages, outboxes).map { messages, outbox in
           let pipe = TestPipe()
           for message in messages { pipe.add(message) }
@@ -107,8 +129,8 @@ struct CallTurnTests {
         }
         return NIOLoopBound(ports, eventLoop: loop)
       }.get()
-      while log.numbers.count < 5 { try await Task.sleep(for: .milliseconds(1)) }
-      #expect(log.numbers == [0, 1, 2, 3, 0])
+      while log.numbers.count < 6 { try await Task.sleep(for: .milliseconds(1)) }
+      #expect(log.numbers == [0, 1, 1, 2, 3, 0])
       for port in ports.value { port.closed() }
       for outbox in outboxes { outbox.close() }
     }

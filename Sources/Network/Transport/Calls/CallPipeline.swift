@@ -10,7 +10,7 @@ package import Traces
 /// 1. **Trace**, if the call is sampled.
 /// 2. **Map the error** to a status, and log faults.
 /// 3. **Admit** the caller.
-/// 4. **Take a turn**, if the event loop is busy: see ``CallTurn``. A session also takes one for each message.
+/// 4. **Take a turn**, if the event loop is busy: see ``CallTurn``. A session also takes turns for its messages.
 /// 5. **Confirm the caller** again, after the answer was read: see ``CallerCheck``.
 /// 6. **Run** the row of the service's ``CallTable``, which also confirms the state that it has read.
 enum CallPipeline {
@@ -26,8 +26,8 @@ enum CallPipeline {
     await Self.tracing(in: span) {
       do {
         try await hooks.admit?(context)
-        try await turn?.take()
-        try await run(answers, context)
+        guard let turn else { return try await run(answers, context) }
+        try await turn.run { try await run(answers, context) }
       } catch {
         answers.fail(hooks.makeRPCError(error, context))
       }

@@ -146,7 +146,7 @@ final class HTTP2Connection: ChannelInboundHandler {
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {
     guard !self.isAborted else { return }
     self.isReading = true
-    WorkScheduler.current.noteSocketRead()
+    WorkScheduler.current.calls?.noteSocketRead()
     let (bytes, now): (ByteBuffer, NIODeadline) = (self.unwrapInboundIn(data), context.eventLoop.now)
     self.keepalive.recordActivity(at: now)
     do throws(HTTP2Session.Failure) { try self.session.receive(bytes) } catch {

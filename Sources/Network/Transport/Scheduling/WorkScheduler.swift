@@ -33,7 +33,7 @@ final class WorkScheduler: @unchecked Sendable {
   private var slice: WorkSlice = WorkSlice(at: .now(), processorTime: WorkScheduler.processorTime())
   private var isPausing: Bool = false
   /// A loop that shuts down fails all timers, and crashes if tasks keep scheduling more. So nothing waits any more.
-  private var isShutDown: Bool = false
+  private(set) var isShutDown: Bool = false
   private var pausedTasks: [UnsafeContinuation<Void, Never>] = []
   private var queue: TurnQueue<Waiter> = TurnQueue()
   private var hasScheduledTurn: Bool = false
@@ -41,12 +41,13 @@ final class WorkScheduler: @unchecked Sendable {
   private var poolStepCountMax: Int = .max
   private var lastTurn: NIODeadline = .distantPast
   private var hasPoolTimer: Bool = false
-  /// Nil until a call begins in this round of the loop.
-  private var callSlice: CallSlice?
-  private var calls: TurnQueue<(abandonment: CallAbandonment?, begin: () -> Void)> = TurnQueue()
-  private var hasScheduledCall: Bool = false
+  /// Nil on a thread without an event loop.
+  private(set) var calls: CallScheduler?
 
-  private init(_ eventLoop: (any EventLoop)?) { self.eventLoop = eventLoop }
+  private init(_ eventLoop: (any EventLoop)?) {
+    self.eventLoop = eventLoop
+    self.calls = eventLoop.map { CallScheduler($0, pausingWith: self) }
+  }
 
   var hasEventLoop: Bool { self.eventLoop != nil }
 
@@ -87,7 +88,7 @@ final class WorkScheduler: @unchecked Sendable {
     }
   }
 
-  private func schedule(at deadline: NIODeadline, on eventLoop: any EventLoop, _ body: @escaping @Sendable () -> Void) {
+  func schedule(at deadline: NIODeadline, on eventLoop: any EventLoop, _ body: @escaping @Sendable () -> Void) {
     eventLoop.scheduleTask(deadline: deadline, body).futureResult.whenFailure { _ in
       self.isShutDown = true
       body()
@@ -102,53 +103,14 @@ final class WorkScheduler: @unchecked Sendable {
     let tasks: [UnsafeContinuation<Void, Never>] = exchange(&self.pausedTasks, with: [])
     for task in tasks.dropFirst() { task.resume() }
     tasks.first?.resume()
-    self.callSlice = nil
-    self.beginNextCall()
+    self.calls?.endPause()
   }
 
-  // MARK: Calls
-
-  /// Ends the slice of an earlier round, so that calls wait only if one round has too many.
-  func noteSocketRead() { if self.callSlice?.hasRunTasks == true { self.callSlice = nil } }
-
-  func mayBeginCall() -> Bool { self.isShutDown || self.calls.isEmpty && self.callSlice?.isOver(at: .now()) != true }
-
-  func noteBegunOperations(_ count: Int) {
-    guard let eventLoop else { return }
-    if self.callSlice == nil {
-      self.callSlice = CallSlice(at: .now())
-      eventLoop.execute { self.callSlice?.hasRunTasks = true }
-    }
-    self.callSlice?.operationCount += count
-  }
-
-  /// Runs `begin` in the call's turn, or when the call is abandoned. A principal's calls begin in their order.
-  func enqueue(_ turn: CallTurn, _ begin: @escaping () -> Void) {
-    guard self.hasEventLoop else { return begin() }
-    self.calls.add((turn.abandonment, begin), of: turn.principal, hasBegun: true)
-    self.scheduleCall()
-  }
-
-  /// Chooses the next call after the present one has run, so that its time counts.
-  private func scheduleCall() {
-    guard let eventLoop, !self.calls.isEmpty, !exchange(&self.hasScheduledCall, with: true) else { return }
-    eventLoop.execute {
-      self.hasScheduledCall = false
-      let mustPause: Bool = self.isPausing || self.callSlice?.isOver(at: .now()) == true
-      if mustPause, !self.isShutDown { self.beginPause(on: eventLoop) } else { self.beginNextCall() }
-    }
-  }
-
-  private func beginNextCall() {
-    guard !self.calls.isEmpty else { return }
-    let now: NIODeadline = .now()
-    for call in self.calls.removeAbandoned(at: now, where: { $0.abandonment?.isAbandoned == true }) { call.begin() }
-    // During a shutdown, all waiters run in one round of the loop.
-    while let call = self.calls.popNext(at: now) {
-      call.begin()
-      guard self.isShutDown else { break }
-    }
-    self.scheduleCall()
+  /// Returns whether waiting calls must wait for the end of a pause. Begins one if their slice is over.
+  func pauseCalls(isSliceOver: Bool) -> Bool {
+    guard let eventLoop, !self.isShutDown, self.isPausing || isSliceOver else { return false }
+    self.beginPause(on: eventLoop)
+    return true
   }
 
   // MARK: Reads

@@ -24,13 +24,13 @@ package protocol OperationReceiver: StreamReceiver {
   /// Whether an operation must begin without waiting for a turn, unless earlier ones wait.
   func isRenewal(_ operation: Operation) -> Bool
 
-  /// Whether ``startPerforming(_:)`` leaves its work to tasks, so that a turn must count operations instead of time.
-  var startsTasks: Bool { get }
+  /// The most operations that begin in one turn.
+  var turnCountMax: Int { get }
 }
 
 extension OperationReceiver {
   package func isRenewal(_ operation: Operation) -> Bool { false }
-  package var startsTasks: Bool { false }
+  package var turnCountMax: Int { .max }
 
   package func received(_ message: [UInt8]) {
     guard !self.inProgress.isInputOver else { return }
@@ -58,10 +58,13 @@ extension OperationReceiver {
 
   /// Whether the next operations may begin. If not, they begin in their turn, and later messages wait behind them.
   private func takeTurn() -> Bool {
-    guard let turn = self.port.turn, !self.inProgress.isStopped else { return true }
+    guard let turn = self.port.turn, !self.inProgress.isStopped, let scheduler = WorkScheduler.current.calls else {
+      return true
+    }
     guard !self.inProgress.waitsForTurn else { return false }
-    let scheduler: WorkScheduler = WorkScheduler.current
-    if scheduler.mayBeginCall() || self.inProgress.waiting.allSatisfy({ self.isRenewal($0.operation) }) { return true }
+    if scheduler.beginIfFree(turn) || self.inProgress.waiting.allSatisfy({ self.isRenewal($0.operation) }) {
+      return true
+    }
     self.inProgress.waitsForTurn = true
     scheduler.enqueue(turn) { [weak self] in
       guard let self else { return }
@@ -74,10 +77,10 @@ extension OperationReceiver {
   }
 
   private func startReadyOperations() {
-    let operations: [ReceivedOperations<Operation>.Item] = self.inProgress.takeReadyOperations()
+    let operations: [ReceivedOperations<Operation>.Item] = self.inProgress.takeReadyOperations(
+      countMax: self.turnCountMax)
     if operations.isEmpty { return }
     if self.inProgress.isStopped { return self.decline(operations) }
-    if self.port.turn != nil { WorkScheduler.current.noteBegunOperations(self.startsTasks ? operations.count : 1) }
     self.startPerforming(operations)
   }
 
@@ -144,9 +147,9 @@ package struct ReceivedOperations<Operation> {
 
   /// Takes the operations that there is room for, in their order. They count as in flight from now on.
   @inlinable
-  package mutating func takeReadyOperations() -> [Item] {
+  package mutating func takeReadyOperations(countMax: Int = .max) -> [Item] {
     var count = 0
-    while count < self.waiting.count, self.hasRoom(for: self.waiting[count].byteCount) {
+    while count < min(self.waiting.count, countMax), self.hasRoom(for: self.waiting[count].byteCount) {
       self.inFlight.count += 1
       self.inFlight.byteCount += self.waiting[count].byteCount
       count += 1

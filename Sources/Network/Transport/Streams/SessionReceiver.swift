@@ -42,7 +42,7 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
     answers.connect(to: port) { try self.write($0) }
   }
 
-  var startsTasks: Bool { true }
+  var turnCountMax: Int { self.port.turn == nil ? .max : CallTurn.operationCountMax }
 
   func isRenewal(_ operation: Operation) -> Bool { self.service.isRenewal(operation.request) }
 
@@ -98,7 +98,13 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
       outbox.putIgnoringLimits(
         Answer(answer: answer, heldByteCount: byteCounts[index]), byteCount: service.messageByteCount(of: answer))
     }
-    self.tasks.begin { await service.perform(operations, answers) }
+    let running: CallScheduler.Running? = self.port.turn.flatMap {
+      WorkScheduler.current.calls?.noteRunning(items.count, of: $0.principal)
+    }
+    self.tasks.begin {
+      await service.perform(operations, answers)
+      running?.end()
+    }
   }
 
   func decline(_ items: [ReceivedOperations<Operation>.Item]) {
