@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
 package import Routes
 package import Sectors
 package import Trust

@@ -3,7 +3,6 @@
 internal import BlocktreeSchema
 internal import GRPCCore
 internal import Traces
-internal import Transport
 
 extension TraceRecorder {
   /// Begins the span of a message from a session stream; nil if the message is not sampled. The span belongs to the

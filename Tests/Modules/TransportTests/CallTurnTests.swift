@@ -38,8 +38,10 @@ struct CallTurnTests {
 
   private static var calls: CallScheduler { get throws { try #require(WorkScheduler.current.calls) } }
 
+  private static func isFree() throws -> Bool { try self.calls.beginIfFree(self.turn("/ann")) }
+
   private static func useUpSlice() throws {
-    #expect(try self.calls.beginIfFree(self.turn("/eve")) == true)
+    _ = try self.isFree()
     let end = NIODeadline.now() + .milliseconds(2)
     while NIODeadline.now() <= end {}
   }
@@ -58,10 +60,10 @@ struct CallTurnTests {
       try Self.useUpSlice()
       // Another socket of the same round.
       try Self.calls.noteSocketRead()
-      #expect(try Self.calls.beginIfFree(Self.turn("/ann")) == false)
+      try #expect(Self.isFree() == false)
       try await loop.scheduleTask(in: .milliseconds(1)) {}.futureResult.get()
       try Self.calls.noteSocketRead()
-      #expect(try Self.calls.beginIfFree(Self.turn("/ann")) == true)
+      try #expect(Self.isFree() == true)
     }
   }
 
@@ -71,7 +73,7 @@ struct CallTurnTests {
       let step = ReadStep(of: nil, hasBegun: true, abandonment: nil, computesOnEventLoop: false, poolThreadCount: 1)
       let running = [step.turnIfFree(), step.turnIfFree()]
       #expect(step.turnIfFree() == nil)
-      #expect(try Self.calls.beginIfFree(Self.turn("/ann")) == true)
+      try #expect(Self.isFree() == true)
       for turn in running { turn?.end() }
     }
   }

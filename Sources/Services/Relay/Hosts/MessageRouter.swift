@@ -4,7 +4,6 @@ internal import Actors
 internal import BlocktreeSchema
 internal import GRPCCore
 internal import Support
-internal import SwiftProtobuf
 internal import Transport
 internal import Trust
 

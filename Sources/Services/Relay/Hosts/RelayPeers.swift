@@ -3,7 +3,6 @@
 package import BlocktreeSchema
 internal import GRPCCore
 internal import Support
-internal import SwiftProtobuf
 package import Transport
 package import Trust
 

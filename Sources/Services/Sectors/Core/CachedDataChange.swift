@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Trust
 
 /// A kind of data that a client can cache under a lease.
 package enum CachedData: Hashable, Sendable {

@@ -5,7 +5,6 @@ internal import Inodes
 internal import Raft
 internal import Replication
 internal import SectorStore
-private import Support
 internal import Traces
 internal import Trust
 

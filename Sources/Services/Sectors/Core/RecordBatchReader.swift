@@ -2,7 +2,6 @@
 
 internal import Inodes
 internal import SectorStore
-internal import Trust
 
 /// Answers a ``RecordQuery`` from this member's store, with one reader job and one transaction.
 struct RecordBatchReader: Sendable {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Raft
 internal import Replication
 internal import SectorStore
 internal import Traces

@@ -3,7 +3,6 @@
 internal import Foundation
 internal import Inodes
 package import Raft
-internal import Replication
 internal import SectorStore
 package import Trust
 

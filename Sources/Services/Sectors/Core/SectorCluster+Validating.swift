@@ -2,7 +2,6 @@
 
 internal import Foundation
 internal import Inodes
-internal import Raft
 internal import SectorStore
 internal import Trust
 

@@ -5,7 +5,6 @@ internal import Foundation
 package import GRPCCore
 internal import Inodes
 internal import SwiftProtobuf
-internal import Transport
 internal import Trust
 
 extension BackupServiceHandler {

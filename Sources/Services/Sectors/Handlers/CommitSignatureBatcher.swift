@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
 private import Support
 internal import Traces
 internal import Transport

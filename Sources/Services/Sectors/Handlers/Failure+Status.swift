@@ -3,7 +3,6 @@
 package import BlocktreeSchema
 internal import GRPCCore
 package import GRPCProtobuf
-internal import SwiftProtobuf
 
 extension Blocktree_V1_Failure {
   /// The failure of one operation of a session stream, with the status that a single call would return.

@@ -7,7 +7,6 @@ internal import Inodes
 internal import SwiftProtobuf
 internal import Traces
 internal import Transport
-internal import Trust
 
 /// The sector service's operations on a session stream. The commits in one message are validated and logged as a batch,
 /// but each is accepted or refused by itself. Receipts that are sent together share a signature.

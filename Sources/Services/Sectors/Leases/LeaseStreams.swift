@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Raft
 internal import Replication
 internal import SectorStore
-internal import Support
 package import Trust
 
 /// Opens the streams of lease holders, and renews leases while the cluster can grant them.

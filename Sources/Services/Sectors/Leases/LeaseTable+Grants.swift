@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Inodes
-internal import Trust
 
 extension LeaseTable {
   /// Grants leases for the results of reads of one holder, with at most one write of its summary. A lease is nil if the

@@ -2,7 +2,6 @@
 
 package import Inodes
 internal import SectorStore
-internal import Trust
 
 /// Grants, renews and stores the locks of files. Locks are advisory: they bind only holders of locks, and commits that
 /// name a lock. The cluster stores them, so two filesystem services never get conflicting locks. Commits and changes of

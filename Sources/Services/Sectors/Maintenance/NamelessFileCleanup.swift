@@ -2,7 +2,6 @@
 
 internal import Inodes
 internal import SectorStore
-internal import Trust
 
 /// Removes files without a name that no client needs any more.
 package struct NamelessFileCleanup: Sendable {

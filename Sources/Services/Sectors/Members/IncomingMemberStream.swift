@@ -2,7 +2,6 @@
 
 internal import BlocktreeSchema
 internal import Raft
-internal import SwiftProtobuf
 internal import Transport
 internal import Trust
 

@@ -4,7 +4,6 @@ package import BlocktreeSchema
 internal import Foundation
 package import Raft
 package import SectorStore
-internal import SwiftProtobuf
 internal import Trust
 
 /// Identifies a snapshot, its sender and its receiver.

@@ -7,7 +7,6 @@ package import Raft
 package import SectorStore
 internal import SwiftProtobuf
 package import Transport
-internal import Trust
 
 private import struct Synchronization.Atomic
 

@@ -2,7 +2,6 @@
 
 package import BlocktreeSchema
 package import GRPCCore
-internal import Raft
 internal import SectorStore
 internal import Support
 internal import SwiftProtobuf

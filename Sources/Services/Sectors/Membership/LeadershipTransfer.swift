@@ -2,7 +2,6 @@
 
 internal import GRPCCore
 package import GRPCProtobuf
-internal import Inodes
 internal import Raft
 internal import Replication
 internal import Transport

@@ -4,7 +4,6 @@ internal import GRPCCore
 package import Inodes
 package import SectorStore
 package import Support
-internal import Transport
 package import Trust
 
 /// Sets, counts and checks the limits on space. Every member counts the space in use while it applies the log. The

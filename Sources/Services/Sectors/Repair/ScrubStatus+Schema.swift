@@ -3,7 +3,6 @@
 package import BlocktreeSchema
 package import Inodes
 internal import SectorStore
-internal import SwiftProtobuf
 
 extension Blocktree_V1_ClusterScrub {
   package init(_ status: ScrubStatus, generation: Generation) {

@@ -2,7 +2,6 @@
 
 package import Inodes
 internal import SectorStore
-internal import Trust
 
 /// A site's stored list of key holders, so that it can check them without reading its files.
 ///

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
-internal import Trust
 
 /// Deletes items in the trash permanently, for `btrpc trash empty` and the page.
 package struct TrashDeletion: Sendable {

@@ -2,7 +2,6 @@
 
 package import BlocktreeClient
 private import Synchronization
-internal import Trust
 
 /// Adds up the sizes of the files and of the trash in a tree. The totals so far remain if the count is cancelled.
 package final class TreeUsage: Sendable {

@@ -5,7 +5,6 @@ private import Crypto
 private import Foundation
 private import Glibc
 private import Support
-private import Trees
 private import Trust
 
 /// Keeps the rules of private files that programs remove or rename, for a save that is slow or spans a restart.

@@ -2,7 +2,6 @@
 
 internal import BlocktreeClient
 internal import Trees
-internal import Trust
 
 /// Words errors and notes for a person who cannot run commands, and does not operate the domain.
 enum LoginText {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-internal import Trees
 
 /// The folders that a person owns or shares. They may lie below directories that the person cannot list.
 struct PersonalFolders: Sendable {

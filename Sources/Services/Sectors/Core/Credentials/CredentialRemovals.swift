@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
 internal import SectorStore
 package import Trust
 
