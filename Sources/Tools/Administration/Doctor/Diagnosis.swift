@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Trees
 package import BlocktreeClient
+internal import BlocktreeSchema
+internal import Trees
 
 /// A problem or a remark about a domain.
 package struct Finding: Hashable, Sendable, Encodable {
@@ -182,5 +183,31 @@ package struct Diagnosis: Sendable {
     if names.count > shown.count { return shown.joined(separator: ", ") + " and \(names.count - shown.count) more" }
     return shown.count < 2
       ? shown.joined() : shown.dropLast().joined(separator: ", ") + " and " + (shown.last ?? "")
+  }
+}
+
+/// Findings about keys and authorities that the nodes refuse, but that clients still trust.
+enum MissingStatements {
+  private static let namedPathCountMax: Int = 5
+
+  static func revocations(in clusters: [DomainFacts.Cluster]) -> [Finding] {
+    clusters.filter { !$0.view.unrevokedKeys.isEmpty }.map { (cluster: DomainFacts.Cluster) -> Finding in
+      let paths: [String] = cluster.view.unrevokedKeys.map(\.path)
+      let named: String = paths.prefix(Self.namedPathCountMax).joined(separator: ", ")
+      let rest: String = paths.count > Self.namedPathCountMax ? " and other nodes" : ""
+      let argument: String = cluster.directory == "/" ? "" : " \(ShellWord.quoted(cluster.directory))"
+      return Finding(
+        .warning, [cluster.directory], "clients still accept the former keys of \(named)\(rest)",
+        "revoke them with a profile that has an intermediate CA", "btrpc node revoke\(argument)")
+    }
+  }
+
+  static func resets(in clusters: [DomainFacts.Cluster]) -> [Finding] {
+    clusters.filter(\.view.lacksCaReset).map { (cluster: DomainFacts.Cluster) -> Finding in
+      Finding(
+        .warning, [cluster.directory], "clients still trust nodes that the owner's previous profile certifies",
+        "recover the owner's profile once more, while all sites are reachable",
+        "btrpc profile recover --root-key - NEW-PROFILE")
+    }
   }
 }
