@@ -114,7 +114,7 @@ struct LeasedReads: Sendable {
 
   /// The versions of the permissions and names of the home and the directories above it, which other clusters store.
   /// Leases must end when this value changes.
-  func rulesAboveLeases(for caller: CallerIdentity) async throws(FilesystemError) -> [Version] {
+  func rulesAboveLeases(for caller: CallerIdentity) async throws(FilesystemError) -> [Inodes.Version] {
     // This refreshes the copies of their records.
     _ = try await self.core.accessAboveHome(for: caller)
     return self.core.ancestors.records.flatMap { [$0.attributes.part.version, $0.links.part.version] }
