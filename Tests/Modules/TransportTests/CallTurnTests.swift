@@ -94,11 +94,15 @@ struct CallTurnTests {
     }
   }
 
-  @Test("A principal with many running operations waits until some end, or have waited long", arguments: [true, false])
-  func running(ends: Bool) async throws {
+  @Test(
+    "A principal with many or slow operations waits until some end, or have waited long", arguments: [true, false],
+    [true, false])
+  func running(ends: Bool, areSlow: Bool) async throws {
     try await self.onEventLoop { _ in
       let (log, bob, ann) = (Log(), try Self.turn("/bob"), try Self.turn("/ann"))
-      let running = try Self.calls.noteRunning(CallScheduler.runningCountMax, of: bob.principal)
+      let count = areSlow ? CallTurn.operationCountMax : CallScheduler.runningCountMax
+      let running = try Self.calls.noteRunning(count, of: bob.principal)
+      if areSlow { try await Task.sleep(for: .milliseconds(250)) }
       await withDiscardingTaskGroup { tasks in
         tasks.addTask { try? await bob.run { log.numbers.append(0) } }
         tasks.addTask {

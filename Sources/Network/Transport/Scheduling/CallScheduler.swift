@@ -7,9 +7,9 @@ internal import Trust
 ///
 /// - The loop begins calls for 2 ms, and then reads its sockets again. It is never idle in between, so the wall clock
 ///   is enough. A session only starts tasks, so they must run before the clock is read again.
-/// - The later steps of running calls take no turns. So each principal may have only 512 running operations, and its
-///   further calls are *held*. Old operations stop counting while the loop keeps up: they must be waiting for
-///   something else, perhaps for a held call.
+/// - The later steps of running calls take no turns. So each principal may have only 512 running operations, or 32
+///   once one is 200 ms old, and its further calls are *held*. Old operations stop counting while the loop keeps up:
+///   they must be waiting for something else, perhaps for a held call.
 ///
 /// Belongs to its event loop.
 final class CallScheduler: @unchecked Sendable {
@@ -121,7 +121,13 @@ final class CallScheduler: @unchecked Sendable {
 
   // MARK: Running operations
 
-  private func isFull(_ principal: TreePath?) -> Bool { self.loads[principal]?.count ?? 0 >= Self.runningCountMax }
+  private func isFull(_ principal: TreePath?) -> Bool {
+    guard let load = self.loads[principal], load.count >= CallTurn.operationCountMax else { return false }
+    if load.count >= Self.runningCountMax { return true }
+    // On a busy machine, far fewer operations take seconds.
+    let overdue: NIODeadline = .now() - Self.checkInterval - Self.checkInterval
+    return load.batches.values.contains { $0.start <= overdue }
+  }
 
   func noteRunning(_ count: Int, of principal: TreePath?) -> Running {
     self.startedCount += count
@@ -137,7 +143,7 @@ final class CallScheduler: @unchecked Sendable {
     let count: Int = self.loads[running.principal]?.count ?? 0
     if count == 0 { self.loads[running.principal] = nil }
     // Wait for room for several, because all held calls pass the queue again.
-    guard !self.held.isEmpty, count <= Self.runningCountMax * 3 / 4 else { return }
+    guard !self.held.isEmpty, count <= Self.runningCountMax * 3 / 4, !self.isFull(running.principal) else { return }
     for call in self.held.removeValue(forKey: running.principal) ?? [] { self.enqueue(call.turn, call.begin) }
   }
 
