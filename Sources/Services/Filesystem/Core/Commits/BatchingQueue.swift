@@ -2,6 +2,7 @@
 
 internal import DequeModule
 private import Support
+private import Transport
 
 /// Combines requests that change the same resource. One task at a time takes the pending requests of the waiting tasks,
 /// performs them as a batch, and returns each result to its task. So concurrent writes to a directory share commits,
@@ -47,6 +48,11 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
     // Requests that arrived together with this one are ready to run. Let them join.
     var (former, count): (Int, Int) = (-1, 0)
     while count > former, count < self.requestsPerBatchMax - 1 {
+      if count > 0 {
+        // The rest of a long message begins in the next turn, which starts a task that starts the operations.
+        await LongWork.pauseIfNeeded()
+        for _ in 0..<2 { await Task.yield() }
+      }
       await Task.yield()
       (former, count) = (count, self.waitingCount)
     }
