@@ -47,7 +47,10 @@ package struct OwnCredentials: Sendable {
   package func storeNotedRenewals() async throws {
     var failure: (any Error)?
     await Call.worker(forwarding: .commitsAndWaitsForLeader) {
-      for shown in self.core.role.takeRenewals() { do { try await self.storeRenewal(shown) } catch { failure = error } }
+      for shown in self.core.role.takeRenewals() {
+        // Other errors only say that this certificate does not belong here.
+        do { try await self.storeRenewal(shown) } catch { if case FilesystemError.sector = error { failure = error } }
+      }
     }
     if let failure { throw failure }
   }
