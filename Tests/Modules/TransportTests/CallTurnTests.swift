@@ -78,7 +78,7 @@ struct CallTurnTests {
     }
   }
 
-  @Test("Another user's call overtakes a flood, and an abandoned call is dropped")
+  @Test("Another user's call overtakes a flood, an abandoned call is dropped, and new calls then go first")
   func flood() async throws {
     try await self.onEventLoop { _ in
       let (log, abandonment) = (Log(), CallAbandonment())
@@ -90,7 +90,8 @@ struct CallTurnTests {
           tasks.addTask { try? await turn.run { log.numbers.append(number) } }
         }
       }
-      #expect(log.numbers == [0, 100] + (1..<100).filter { $0 != 50 })
+      #expect(log.numbers.prefix(3) == [99, 100, 98])
+      #expect(log.numbers.sorted() == (0...100).filter { $0 != 50 })
     }
   }
 

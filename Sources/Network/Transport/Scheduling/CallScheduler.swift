@@ -76,7 +76,7 @@ final class CallScheduler: @unchecked Sendable {
 
   /// Runs `begin` in the call's turn, or when the call is abandoned.
   func enqueue(_ turn: CallTurn, _ begin: @escaping () -> Void) {
-    self.queue.add((turn, begin), of: turn.principal, hasBegun: true)
+    self.queue.add((turn, begin), of: turn.principal, hasBegun: false)
     self.scheduleTurn()
   }
 
@@ -103,17 +103,18 @@ final class CallScheduler: @unchecked Sendable {
     guard !self.queue.isEmpty else { return }
     if self.sliceEnd == nil { self.beginSlice() }
     let now: NIODeadline = .now()
-    for call in self.queue.removeAbandoned(at: now, where: { $0.turn.abandonment?.isAbandoned == true }) {
-      call.begin()
-    }
+    let abandoned: [Waiter] = self.queue.removeAbandoned(at: now) { $0.turn.abandonment?.isAbandoned == true }
+    for call in abandoned { call.begin() }
+    // Several begin, because a read can use up each slice. During a shutdown, all run in one round of the loop.
+    var rest: Int = 8
     while let call = self.queue.popNext(at: now) {
       guard self.work.isShutDown || !self.isFull(call.turn.principal) else {
         self.held[call.turn.principal, default: []].append(call)
         continue
       }
       call.begin()
-      // During a shutdown, all waiters run in one round of the loop.
-      guard self.work.isShutDown else { break }
+      rest -= 1
+      guard self.work.isShutDown || rest > 0 && self.startedCount < CallTurn.operationCountMax else { break }
     }
     self.scheduleTurn()
     self.checkLoadsLater()
@@ -123,10 +124,9 @@ final class CallScheduler: @unchecked Sendable {
 
   private func isFull(_ principal: TreePath?) -> Bool {
     guard let load = self.loads[principal], load.count >= CallTurn.operationCountMax else { return false }
-    if load.count >= Self.runningCountMax { return true }
     // On a busy machine, far fewer operations take seconds.
     let overdue: NIODeadline = .now() - Self.checkInterval - Self.checkInterval
-    return load.batches.values.contains { $0.start <= overdue }
+    return load.count >= Self.runningCountMax || load.batches.values.contains { $0.start <= overdue }
   }
 
   func noteRunning(_ count: Int, of principal: TreePath?) -> Running {

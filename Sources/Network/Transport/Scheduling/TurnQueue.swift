@@ -3,7 +3,7 @@
 internal import NIOCore
 internal import Trust
 
-/// Decides which waiting read runs its next step. Calls have a queue of their own, where all count as begun.
+/// Decides which waiting read runs its next step. Calls have a queue of their own, where none counts as begun.
 ///
 /// Principals take turns, and anonymous callers count as one. A principal's begun reads go first, because a finished
 /// read is worth more than two half ones. Its other reads start in the order of their arrival.
