@@ -46,10 +46,11 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
     case .lead: break
     }
     // Requests that arrived together with this one are ready to run. Let them join.
+    let start: ContinuousClock.Instant = .now
     var (former, count): (Int, Int) = (-1, 0)
     while count > former, count < self.requestsPerBatchMax - 1 {
-      if count > 0 {
-        // The rest of a long message begins in the next turn, which starts a task that starts the operations.
+      if count > 0, .now < start + .milliseconds(100) {
+        // The rest of a long message begins two tasks after the pause. On a slow machine, it would make a long step.
         await LongWork.pauseIfNeeded()
         for _ in 0..<2 { await Task.yield() }
       }
@@ -106,11 +107,8 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
 
   private func resumeNextTask() {
     let next = self.state.withLock { state -> Waiting? in
-      guard let next = state.waiting.popFirst() else {
-        state.isBusy = false
-        return nil
-      }
-      return next
+      if state.waiting.isEmpty { state.isBusy = false }
+      return state.waiting.popFirst()
     }
     next?.continuation.resume(returning: .lead)
   }
