@@ -126,6 +126,32 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 type: .serverStreaming
             )
         }
+        /// Namespace for "ReadFiles" metadata.
+        public enum ReadFiles: Sendable {
+            /// Request type for "ReadFiles".
+            public typealias Input = Blocktree_V1_ReadFilesRequest
+            /// Response type for "ReadFiles".
+            public typealias Output = Blocktree_V1_ReadFilesResponse
+            /// Descriptor for "ReadFiles".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "ReadFiles",
+                type: .unary
+            )
+        }
+        /// Namespace for "Transact" metadata.
+        public enum Transact: Sendable {
+            /// Request type for "Transact".
+            public typealias Input = Blocktree_V1_TransactRequest
+            /// Response type for "Transact".
+            public typealias Output = Blocktree_V1_TransactResponse
+            /// Descriptor for "Transact".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "Transact",
+                type: .unary
+            )
+        }
         /// Namespace for "MakeSymbolicLink" metadata.
         public enum MakeSymbolicLink: Sendable {
             /// Request type for "MakeSymbolicLink".
@@ -526,6 +552,8 @@ public enum Blocktree_V1_FilesystemService: Sendable {
             Rename.descriptor,
             Remove.descriptor,
             Watch.descriptor,
+            ReadFiles.descriptor,
+            Transact.descriptor,
             MakeSymbolicLink.descriptor,
             ReadSymbolicLink.descriptor,
             MakeLink.descriptor,
@@ -584,7 +612,7 @@ extension Blocktree_V1_FilesystemService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Files and directories by path. Most programs need only the first eight calls, and in each message only the fields
+    /// > Files and directories by path. Most programs need only the first ten calls, and in each message only the fields
     /// > above the line "Advanced".
     /// > 
     /// > A path is "/a/b", from the root directory of the domain. Symbolic links on the way are followed; a link at the end is
@@ -801,6 +829,56 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_WatchRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse>
+
+        /// Handle the "ReadFiles" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
+        /// > the call. An error about one of `paths` has its index in the metadata "path".
+        /// > 
+        /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
+        /// > CROSS_GENERATION as for Transact.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_ReadFilesRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_ReadFilesResponse` messages.
+        func readFiles(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_ReadFilesRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReadFilesResponse>
+
+        /// Handle the "Transact" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Checks conditions, and makes several changes in one atomic step: all of them, or none. A check needs the
+        /// > permissions of Stat, and a step those of its single call. An error about one of them has its index in the metadata
+        /// > "check" or "step".
+        /// > 
+        /// > Errors: FILE_CHANGED, ALREADY_EXISTS, NOT_FOUND or FENCED for a failed check; those of Write, Remove, Rename and
+        /// > MakeDirectory; INVALID_REQUEST for two steps on one name or file; WRONG_TYPE for a credential file;
+        /// > CROSS_GENERATION for files or names that another cluster stores, such as those directly in a site's directory.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_TransactRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_TransactResponse` messages.
+        func transact(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_TransactRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_TransactResponse>
 
         /// Handle the "MakeSymbolicLink" method.
         ///
@@ -1544,7 +1622,7 @@ extension Blocktree_V1_FilesystemService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Files and directories by path. Most programs need only the first eight calls, and in each message only the fields
+    /// > Files and directories by path. Most programs need only the first ten calls, and in each message only the fields
     /// > above the line "Advanced".
     /// > 
     /// > A path is "/a/b", from the root directory of the domain. Symbolic links on the way are followed; a link at the end is
@@ -1761,6 +1839,56 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.ServerRequest<Blocktree_V1_WatchRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse>
+
+        /// Handle the "ReadFiles" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
+        /// > the call. An error about one of `paths` has its index in the metadata "path".
+        /// > 
+        /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
+        /// > CROSS_GENERATION as for Transact.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ReadFilesRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_ReadFilesResponse` message.
+        func readFiles(
+            request: GRPCCore.ServerRequest<Blocktree_V1_ReadFilesRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ReadFilesResponse>
+
+        /// Handle the "Transact" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Checks conditions, and makes several changes in one atomic step: all of them, or none. A check needs the
+        /// > permissions of Stat, and a step those of its single call. An error about one of them has its index in the metadata
+        /// > "check" or "step".
+        /// > 
+        /// > Errors: FILE_CHANGED, ALREADY_EXISTS, NOT_FOUND or FENCED for a failed check; those of Write, Remove, Rename and
+        /// > MakeDirectory; INVALID_REQUEST for two steps on one name or file; WRONG_TYPE for a credential file;
+        /// > CROSS_GENERATION for files or names that another cluster stores, such as those directly in a site's directory.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_TransactRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_TransactResponse` message.
+        func transact(
+            request: GRPCCore.ServerRequest<Blocktree_V1_TransactRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_TransactResponse>
 
         /// Handle the "MakeSymbolicLink" method.
         ///
@@ -2502,7 +2630,7 @@ extension Blocktree_V1_FilesystemService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Files and directories by path. Most programs need only the first eight calls, and in each message only the fields
+    /// > Files and directories by path. Most programs need only the first ten calls, and in each message only the fields
     /// > above the line "Advanced".
     /// > 
     /// > A path is "/a/b", from the root directory of the domain. Symbolic links on the way are followed; a link at the end is
@@ -2721,6 +2849,56 @@ extension Blocktree_V1_FilesystemService {
             response: GRPCCore.RPCWriter<Blocktree_V1_WatchResponse>,
             context: GRPCCore.ServerContext
         ) async throws
+
+        /// Handle the "ReadFiles" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
+        /// > the call. An error about one of `paths` has its index in the metadata "path".
+        /// > 
+        /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
+        /// > CROSS_GENERATION as for Transact.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_ReadFilesRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_ReadFilesResponse` to respond with.
+        func readFiles(
+            request: Blocktree_V1_ReadFilesRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_ReadFilesResponse
+
+        /// Handle the "Transact" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Checks conditions, and makes several changes in one atomic step: all of them, or none. A check needs the
+        /// > permissions of Stat, and a step those of its single call. An error about one of them has its index in the metadata
+        /// > "check" or "step".
+        /// > 
+        /// > Errors: FILE_CHANGED, ALREADY_EXISTS, NOT_FOUND or FENCED for a failed check; those of Write, Remove, Rename and
+        /// > MakeDirectory; INVALID_REQUEST for two steps on one name or file; WRONG_TYPE for a credential file;
+        /// > CROSS_GENERATION for files or names that another cluster stores, such as those directly in a site's directory.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_TransactRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_TransactResponse` to respond with.
+        func transact(
+            request: Blocktree_V1_TransactRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_TransactResponse
 
         /// Handle the "MakeSymbolicLink" method.
         ///
@@ -3552,6 +3730,28 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.ReadFiles.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ReadFilesRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ReadFilesResponse>(),
+            handler: { request, context in
+                try await self.readFiles(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.Transact.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_TransactRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_TransactResponse>(),
+            handler: { request, context in
+                try await self.transact(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_FilesystemService.Method.MakeSymbolicLink.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_MakeSymbolicLinkRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_MakeSymbolicLinkResponse>(),
@@ -3975,6 +4175,28 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
         return response
     }
 
+    public func readFiles(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_ReadFilesRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReadFilesResponse> {
+        let response = try await self.readFiles(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func transact(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_TransactRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_TransactResponse> {
+        let response = try await self.transact(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
     public func makeSymbolicLink(
         request: GRPCCore.StreamingServerRequest<Blocktree_V1_MakeSymbolicLinkRequest>,
         context: GRPCCore.ServerContext
@@ -4385,6 +4607,32 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
                 )
                 return [:]
             }
+        )
+    }
+
+    public func readFiles(
+        request: GRPCCore.ServerRequest<Blocktree_V1_ReadFilesRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ReadFilesResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_ReadFilesResponse>(
+            message: try await self.readFiles(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func transact(
+        request: GRPCCore.ServerRequest<Blocktree_V1_TransactRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_TransactResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_TransactResponse>(
+            message: try await self.transact(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
         )
     }
 
@@ -4806,7 +5054,7 @@ extension Blocktree_V1_FilesystemService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Files and directories by path. Most programs need only the first eight calls, and in each message only the fields
+    /// > Files and directories by path. Most programs need only the first ten calls, and in each message only the fields
     /// > above the line "Advanced".
     /// > 
     /// > A path is "/a/b", from the root directory of the domain. Symbolic links on the way are followed; a link at the end is
@@ -5062,6 +5310,66 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WatchResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_WatchResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "ReadFiles" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
+        /// > the call. An error about one of `paths` has its index in the metadata "path".
+        /// > 
+        /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
+        /// > CROSS_GENERATION as for Transact.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ReadFilesRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ReadFilesRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ReadFilesResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func readFiles<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ReadFilesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ReadFilesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ReadFilesResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ReadFilesResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Transact" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Checks conditions, and makes several changes in one atomic step: all of them, or none. A check needs the
+        /// > permissions of Stat, and a step those of its single call. An error about one of them has its index in the metadata
+        /// > "check" or "step".
+        /// > 
+        /// > Errors: FILE_CHANGED, ALREADY_EXISTS, NOT_FOUND or FENCED for a failed check; those of Write, Remove, Rename and
+        /// > MakeDirectory; INVALID_REQUEST for two steps on one name or file; WRONG_TYPE for a credential file;
+        /// > CROSS_GENERATION for files or names that another cluster stores, such as those directly in a site's directory.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_TransactRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_TransactRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_TransactResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func transact<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_TransactRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_TransactRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_TransactResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_TransactResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "MakeSymbolicLink" method.
@@ -5954,7 +6262,7 @@ extension Blocktree_V1_FilesystemService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Files and directories by path. Most programs need only the first eight calls, and in each message only the fields
+    /// > Files and directories by path. Most programs need only the first ten calls, and in each message only the fields
     /// > above the line "Advanced".
     /// > 
     /// > A path is "/a/b", from the root directory of the domain. Symbolic links on the way are followed; a link at the end is
@@ -6299,6 +6607,88 @@ extension Blocktree_V1_FilesystemService {
             try await self.client.serverStreaming(
                 request: request,
                 descriptor: Blocktree_V1_FilesystemService.Method.Watch.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "ReadFiles" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
+        /// > the call. An error about one of `paths` has its index in the metadata "path".
+        /// > 
+        /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
+        /// > CROSS_GENERATION as for Transact.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ReadFilesRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ReadFilesRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ReadFilesResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func readFiles<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ReadFilesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ReadFilesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ReadFilesResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ReadFilesResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.ReadFiles.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Transact" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Checks conditions, and makes several changes in one atomic step: all of them, or none. A check needs the
+        /// > permissions of Stat, and a step those of its single call. An error about one of them has its index in the metadata
+        /// > "check" or "step".
+        /// > 
+        /// > Errors: FILE_CHANGED, ALREADY_EXISTS, NOT_FOUND or FENCED for a failed check; those of Write, Remove, Rename and
+        /// > MakeDirectory; INVALID_REQUEST for two steps on one name or file; WRONG_TYPE for a credential file;
+        /// > CROSS_GENERATION for files or names that another cluster stores, such as those directly in a site's directory.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_TransactRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_TransactRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_TransactResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func transact<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_TransactRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_TransactRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_TransactResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_TransactResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.Transact.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -7792,6 +8182,78 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
         )
     }
 
+    /// Call the "ReadFiles" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
+    /// > the call. An error about one of `paths` has its index in the metadata "path".
+    /// > 
+    /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
+    /// > CROSS_GENERATION as for Transact.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_ReadFilesRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func readFiles<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_ReadFilesRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ReadFilesResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.readFiles(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ReadFilesRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ReadFilesResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Transact" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Checks conditions, and makes several changes in one atomic step: all of them, or none. A check needs the
+    /// > permissions of Stat, and a step those of its single call. An error about one of them has its index in the metadata
+    /// > "check" or "step".
+    /// > 
+    /// > Errors: FILE_CHANGED, ALREADY_EXISTS, NOT_FOUND or FENCED for a failed check; those of Write, Remove, Rename and
+    /// > MakeDirectory; INVALID_REQUEST for two steps on one name or file; WRONG_TYPE for a credential file;
+    /// > CROSS_GENERATION for files or names that another cluster stores, such as those directly in a site's directory.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_TransactRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func transact<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_TransactRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_TransactResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.transact(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_TransactRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_TransactResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "MakeSymbolicLink" method.
     ///
     /// > Source IDL Documentation:
@@ -9154,6 +9616,86 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             metadata: metadata
         )
         return try await self.watch(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ReadFiles" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
+    /// > the call. An error about one of `paths` has its index in the metadata "path".
+    /// > 
+    /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
+    /// > CROSS_GENERATION as for Transact.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func readFiles<Result>(
+        _ message: Blocktree_V1_ReadFilesRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ReadFilesResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_ReadFilesRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.readFiles(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Transact" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Checks conditions, and makes several changes in one atomic step: all of them, or none. A check needs the
+    /// > permissions of Stat, and a step those of its single call. An error about one of them has its index in the metadata
+    /// > "check" or "step".
+    /// > 
+    /// > Errors: FILE_CHANGED, ALREADY_EXISTS, NOT_FOUND or FENCED for a failed check; those of Write, Remove, Rename and
+    /// > MakeDirectory; INVALID_REQUEST for two steps on one name or file; WRONG_TYPE for a credential file;
+    /// > CROSS_GENERATION for files or names that another cluster stores, such as those directly in a site's directory.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func transact<Result>(
+        _ message: Blocktree_V1_TransactRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_TransactResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_TransactRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.transact(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -963,6 +963,12 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   /// Clears the value of `sharePermission`. Subsequent reads from it will return its default value.
   public mutating func clearSharePermission() {_uniqueStorage()._sharePermission = nil}
 
+  /// Whether this is a held file, which exists only while its holder lives; see `HoldLockRequest.content`.
+  public var isHeld: Bool {
+    get {_storage._isHeld}
+    set {_uniqueStorage()._isHeld = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1483,6 +1489,14 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   public var endsExplicitly: Bool {
     get {_storage._endsExplicitly}
     set {_uniqueStorage()._endsExplicitly = newValue}
+  }
+
+  /// Only for CREATE: whether to create a held file, of at most 64 KiB. The cluster removes it when it has no exclusive
+  /// lock, so lock it within ten seconds. It cannot be renamed, replaced or linked (WRONG_TYPE), and never goes to the
+  /// trash. `HoldLockRequest.content` does all of this in one call.
+  public var isHeld: Bool {
+    get {_storage._isHeld}
+    set {_uniqueStorage()._isHeld = newValue}
   }
 
   /// Has no effect; see `permanent`.
@@ -2049,6 +2063,9 @@ public nonisolated struct Blocktree_V1_WatchRequest: Sendable {
   /// Whether followers accept this call even if the caller sends the metadata `blocktree-leader: only`.
   public var anyMember: Bool = false
 
+  /// Whether the watch may begin while no file has this path. It then reports when one appears.
+  public var acceptsAbsence: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -2110,6 +2127,261 @@ public nonisolated struct Blocktree_V1_WatchEvent: Sendable {
   public init() {}
 
   fileprivate var _fileID: Blocktree_V1_FileId? = nil
+}
+
+/// Asks for several files as of one moment.
+public nonisolated struct Blocktree_V1_ReadFilesRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the base directory. It is resolved once, and can be a symbolic link.
+  public var directory: String = String()
+
+  /// Paths below `directory`, such as "a" or "sub/b", or "." for itself. They cannot have "..", symbolic links or names
+  /// in the trash. If there are none, the call reads all regular files that List shows in the directory.
+  public var paths: [String] = []
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Answers ReadFiles.
+public nonisolated struct Blocktree_V1_ReadFilesResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The files, in the order of `paths`, or else sorted by name.
+  public var files: [Blocktree_V1_FileContent] = []
+
+  /// The content token of the base directory at the same moment. A check of "." with it fails if a file directly in the
+  /// directory has since been added, removed, renamed or replaced.
+  public var directoryToken: String = String()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// A file and its content.
+public nonisolated struct Blocktree_V1_FileContent: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path below the base directory.
+  public var path: String = String()
+
+  /// The description, with the content token. Absent if no file has this path.
+  public var info: Blocktree_V1_FileInfo {
+    get {_info ?? Blocktree_V1_FileInfo()}
+    set {_info = newValue}
+  }
+  /// Returns true if `info` has been explicitly set.
+  public var hasInfo: Bool {self._info != nil}
+  /// Clears the value of `info`. Subsequent reads from it will return its default value.
+  public mutating func clearInfo() {self._info = nil}
+
+  /// The whole content. Empty for a directory.
+  public var data: Data = Data()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _info: Blocktree_V1_FileInfo? = nil
+}
+
+/// Asks for several changes as one.
+public nonisolated struct Blocktree_V1_TransactRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the base directory. The paths of checks and steps are below it, as in ReadFilesRequest.
+  public var directory: String = String()
+
+  /// Conditions on the state before the first step, at most 64.
+  public var checks: [Blocktree_V1_Check] = []
+
+  /// The changes: 1 to 32, with at most 1 MiB of data together. A step cannot use a directory that another one creates.
+  public var steps: [Blocktree_V1_Step] = []
+
+  /// Whether to delete replaced and removed files, instead of moving them to the trash.
+  public var permanent: Bool = false
+
+  /// --- Advanced ---
+  /// Makes retries safe.
+  public var operation: Blocktree_V1_OperationId {
+    get {_operation ?? Blocktree_V1_OperationId()}
+    set {_operation = newValue}
+  }
+  /// Returns true if `operation` has been explicitly set.
+  public var hasOperation: Bool {self._operation != nil}
+  /// Clears the value of `operation`. Subsequent reads from it will return its default value.
+  public mutating func clearOperation() {self._operation = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _operation: Blocktree_V1_OperationId? = nil
+}
+
+/// A condition of a transaction.
+public nonisolated struct Blocktree_V1_Check: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path below the base directory.
+  public var path: String = String()
+
+  /// The condition.
+  public var condition: Blocktree_V1_Check.OneOf_Condition? = nil
+
+  /// The file must have this `FileInfo.content_token`, or the error is FILE_CHANGED. A directory's token stands for
+  /// its names, and also changes when a file in it is replaced.
+  public var contentToken: String {
+    get {
+      if case .contentToken(let v)? = condition {return v}
+      return String()
+    }
+    set {condition = .contentToken(newValue)}
+  }
+
+  /// True if the name must exist, or the error is NOT_FOUND. False if it must not, or the error is ALREADY_EXISTS.
+  public var exists: Bool {
+    get {
+      if case .exists(let v)? = condition {return v}
+      return false
+    }
+    set {condition = .exists(newValue)}
+  }
+
+  /// The file must still have the exclusive lock with this fencing token, or the error is FENCED. A transaction can
+  /// require at most 16 locks.
+  public var lockToken: UInt64 {
+    get {
+      if case .lockToken(let v)? = condition {return v}
+      return 0
+    }
+    set {condition = .lockToken(newValue)}
+  }
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  /// The condition.
+  public nonisolated enum OneOf_Condition: Equatable, Sendable {
+    /// The file must have this `FileInfo.content_token`, or the error is FILE_CHANGED. A directory's token stands for
+    /// its names, and also changes when a file in it is replaced.
+    case contentToken(String)
+    /// True if the name must exist, or the error is NOT_FOUND. False if it must not, or the error is ALREADY_EXISTS.
+    case exists(Bool)
+    /// The file must still have the exclusive lock with this fencing token, or the error is FENCED. A transaction can
+    /// require at most 16 locks.
+    case lockToken(UInt64)
+
+  }
+
+  public init() {}
+}
+
+/// A change of a transaction.
+public nonisolated struct Blocktree_V1_Step: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path below the base directory.
+  public var path: String = String()
+
+  /// The change.
+  public var change: Blocktree_V1_Step.OneOf_Change? = nil
+
+  /// Creates or replaces the file with this content. A replaced file keeps its permissions.
+  public var write: Data {
+    get {
+      if case .write(let v)? = change {return v}
+      return Data()
+    }
+    set {change = .write(newValue)}
+  }
+
+  /// Removes a file, symbolic link or empty directory. Must be true.
+  public var remove: Bool {
+    get {
+      if case .remove(let v)? = change {return v}
+      return false
+    }
+    set {change = .remove(newValue)}
+  }
+
+  /// Renames a file to this path below the base directory, and replaces a file there. Both directories must have the
+  /// same share and trash rule.
+  public var renameTo: String {
+    get {
+      if case .renameTo(let v)? = change {return v}
+      return String()
+    }
+    set {change = .renameTo(newValue)}
+  }
+
+  /// Creates a directory. Must be true.
+  public var makeDirectory: Bool {
+    get {
+      if case .makeDirectory(let v)? = change {return v}
+      return false
+    }
+    set {change = .makeDirectory(newValue)}
+  }
+
+  /// The mode bits of a new file or directory. If absent, 0644 or 0755.
+  public var mode: UInt32 {
+    get {_mode ?? 0}
+    set {_mode = newValue}
+  }
+  /// Returns true if `mode` has been explicitly set.
+  public var hasMode: Bool {self._mode != nil}
+  /// Clears the value of `mode`. Subsequent reads from it will return its default value.
+  public mutating func clearMode() {self._mode = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  /// The change.
+  public nonisolated enum OneOf_Change: Equatable, Sendable {
+    /// Creates or replaces the file with this content. A replaced file keeps its permissions.
+    case write(Data)
+    /// Removes a file, symbolic link or empty directory. Must be true.
+    case remove(Bool)
+    /// Renames a file to this path below the base directory, and replaces a file there. Both directories must have the
+    /// same share and trash rule.
+    case renameTo(String)
+    /// Creates a directory. Must be true.
+    case makeDirectory(Bool)
+
+  }
+
+  public init() {}
+
+  fileprivate var _mode: UInt32? = nil
+}
+
+/// Answers Transact.
+public nonisolated struct Blocktree_V1_TransactResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// For each step: the content token of the file or directory that it has written, renamed or created; empty for a
+  /// removal. The answer to a retry of an applied transaction has tokens that match no file.
+  public var contentTokens: [String] = []
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
 }
 
 /// Asks for a new symbolic link.
@@ -3642,6 +3914,24 @@ public nonisolated struct Blocktree_V1_FilesystemOperation: @unchecked Sendable 
     set {_uniqueStorage()._operation = .changeExtendedAttribute(newValue)}
   }
 
+  /// As ReadFiles.
+  public var readFiles: Blocktree_V1_ReadFilesRequest {
+    get {
+      if case .readFiles(let v)? = _storage._operation {return v}
+      return Blocktree_V1_ReadFilesRequest()
+    }
+    set {_uniqueStorage()._operation = .readFiles(newValue)}
+  }
+
+  /// As Transact.
+  public var transact: Blocktree_V1_TransactRequest {
+    get {
+      if case .transact(let v)? = _storage._operation {return v}
+      return Blocktree_V1_TransactRequest()
+    }
+    set {_uniqueStorage()._operation = .transact(newValue)}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   /// The request.
@@ -3686,6 +3976,10 @@ public nonisolated struct Blocktree_V1_FilesystemOperation: @unchecked Sendable 
     case readExtendedAttributes(Blocktree_V1_ReadExtendedAttributesRequest)
     /// As ChangeExtendedAttribute.
     case changeExtendedAttribute(Blocktree_V1_ChangeExtendedAttributeRequest)
+    /// As ReadFiles.
+    case readFiles(Blocktree_V1_ReadFilesRequest)
+    /// As Transact.
+    case transact(Blocktree_V1_TransactRequest)
 
   }
 
@@ -3844,6 +4138,24 @@ public nonisolated struct Blocktree_V1_FilesystemResult: @unchecked Sendable {
     set {_uniqueStorage()._result = .extendedAttributes(newValue)}
   }
 
+  /// Answers read_files.
+  public var files: Blocktree_V1_ReadFilesResponse {
+    get {
+      if case .files(let v)? = _storage._result {return v}
+      return Blocktree_V1_ReadFilesResponse()
+    }
+    set {_uniqueStorage()._result = .files(newValue)}
+  }
+
+  /// Answers transact.
+  public var transacted: Blocktree_V1_TransactResponse {
+    get {
+      if case .transacted(let v)? = _storage._result {return v}
+      return Blocktree_V1_TransactResponse()
+    }
+    set {_uniqueStorage()._result = .transacted(newValue)}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   /// The answer or error.
@@ -3875,6 +4187,10 @@ public nonisolated struct Blocktree_V1_FilesystemResult: @unchecked Sendable {
     case closed(Blocktree_V1_CloseFilesResponse)
     /// Answers read_extended_attributes.
     case extendedAttributes(Blocktree_V1_ReadExtendedAttributesResponse)
+    /// Answers read_files.
+    case files(Blocktree_V1_ReadFilesResponse)
+    /// Answers transact.
+    case transacted(Blocktree_V1_TransactResponse)
 
   }
 
@@ -5294,7 +5610,7 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FileInfo"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0\u{1}share\0\u{3}share_permission\0\u{3}content_token\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0\u{1}share\0\u{3}share_permission\0\u{3}content_token\0\u{3}is_held\0")
 
   fileprivate class _StorageClass {
     var _type: Blocktree_V1_FileType = .unspecified
@@ -5325,6 +5641,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
     var _holeBytes: UInt64 = 0
     var _share: Blocktree_V1_Share? = nil
     var _sharePermission: UInt32? = nil
+    var _isHeld: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5363,6 +5680,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       _holeBytes = source._holeBytes
       _share = source._share
       _sharePermission = source._sharePermission
+      _isHeld = source._isHeld
     }
   }
 
@@ -5409,6 +5727,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         case 26: try { try decoder.decodeSingularMessageField(value: &_storage._share) }()
         case 27: try { try decoder.decodeSingularUInt32Field(value: &_storage._sharePermission) }()
         case 28: try { try decoder.decodeSingularStringField(value: &_storage._contentToken) }()
+        case 29: try { try decoder.decodeSingularBoolField(value: &_storage._isHeld) }()
         default: break
         }
       }
@@ -5505,6 +5824,9 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       if !_storage._contentToken.isEmpty {
         try visitor.visitSingularStringField(value: _storage._contentToken, fieldNumber: 28)
       }
+      if _storage._isHeld != false {
+        try visitor.visitSingularBoolField(value: _storage._isHeld, fieldNumber: 29)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5542,6 +5864,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         if _storage._holeBytes != rhs_storage._holeBytes {return false}
         if _storage._share != rhs_storage._share {return false}
         if _storage._sharePermission != rhs_storage._sharePermission {return false}
+        if _storage._isHeld != rhs_storage._isHeld {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -5907,7 +6230,7 @@ nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".WriteHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{1}permanent\0\u{2}\u{1c}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0\u{3}replaced_token\0\u{2}\u{a}prepared\0\u{1}origin\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{1}permanent\0\u{2}\u{1c}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0\u{3}replaced_token\0\u{2}\u{a}prepared\0\u{1}origin\0\u{3}is_held\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -5934,6 +6257,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
     var _prepared: Blocktree_V1_PreparedFile? = nil
     var _origin: Blocktree_V1_RequestOrigin? = nil
     var _endsExplicitly: Bool = false
+    var _isHeld: Bool = false
     var _replacedToTrash: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
@@ -5969,6 +6293,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       _prepared = source._prepared
       _origin = source._origin
       _endsExplicitly = source._endsExplicitly
+      _isHeld = source._isHeld
       _replacedToTrash = source._replacedToTrash
     }
   }
@@ -6013,6 +6338,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         case 50: try { try decoder.decodeSingularStringField(value: &_storage._replacedToken) }()
         case 60: try { try decoder.decodeSingularMessageField(value: &_storage._prepared) }()
         case 61: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
+        case 62: try { try decoder.decodeSingularBoolField(value: &_storage._isHeld) }()
         default: break
         }
       }
@@ -6100,6 +6426,9 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       try { if let v = _storage._origin {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 61)
       } }()
+      if _storage._isHeld != false {
+        try visitor.visitSingularBoolField(value: _storage._isHeld, fieldNumber: 62)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -6133,6 +6462,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         if _storage._prepared != rhs_storage._prepared {return false}
         if _storage._origin != rhs_storage._origin {return false}
         if _storage._endsExplicitly != rhs_storage._endsExplicitly {return false}
+        if _storage._isHeld != rhs_storage._isHeld {return false}
         if _storage._replacedToTrash != rhs_storage._replacedToTrash {return false}
         return true
       }
@@ -6852,7 +7182,7 @@ nonisolated extension Blocktree_V1_TrashItem: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Blocktree_V1_WatchRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".WatchRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}recursive\0\u{1}position\0\u{3}wait_ms\0\u{3}any_member\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}recursive\0\u{1}position\0\u{3}wait_ms\0\u{3}any_member\0\u{3}accepts_absence\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -6865,6 +7195,7 @@ nonisolated extension Blocktree_V1_WatchRequest: SwiftProtobuf.Message, SwiftPro
       case 3: try { try decoder.decodeSingularBytesField(value: &self.position) }()
       case 4: try { try decoder.decodeSingularUInt32Field(value: &self.waitMs) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.anyMember) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.acceptsAbsence) }()
       default: break
       }
     }
@@ -6886,6 +7217,9 @@ nonisolated extension Blocktree_V1_WatchRequest: SwiftProtobuf.Message, SwiftPro
     if self.anyMember != false {
       try visitor.visitSingularBoolField(value: self.anyMember, fieldNumber: 5)
     }
+    if self.acceptsAbsence != false {
+      try visitor.visitSingularBoolField(value: self.acceptsAbsence, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -6895,6 +7229,7 @@ nonisolated extension Blocktree_V1_WatchRequest: SwiftProtobuf.Message, SwiftPro
     if lhs.position != rhs.position {return false}
     if lhs.waitMs != rhs.waitMs {return false}
     if lhs.anyMember != rhs.anyMember {return false}
+    if lhs.acceptsAbsence != rhs.acceptsAbsence {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6989,6 +7324,369 @@ nonisolated extension Blocktree_V1_WatchEvent: SwiftProtobuf.Message, SwiftProto
     if lhs.type != rhs.type {return false}
     if lhs._fileID != rhs._fileID {return false}
     if lhs.version != rhs.version {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ReadFilesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ReadFilesRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{1}paths\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.directory) }()
+      case 2: try { try decoder.decodeRepeatedStringField(value: &self.paths) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.directory.isEmpty {
+      try visitor.visitSingularStringField(value: self.directory, fieldNumber: 1)
+    }
+    if !self.paths.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.paths, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ReadFilesRequest, rhs: Blocktree_V1_ReadFilesRequest) -> Bool {
+    if lhs.directory != rhs.directory {return false}
+    if lhs.paths != rhs.paths {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ReadFilesResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ReadFilesResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}files\0\u{3}directory_token\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.files) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.directoryToken) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.files.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.files, fieldNumber: 1)
+    }
+    if !self.directoryToken.isEmpty {
+      try visitor.visitSingularStringField(value: self.directoryToken, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ReadFilesResponse, rhs: Blocktree_V1_ReadFilesResponse) -> Bool {
+    if lhs.files != rhs.files {return false}
+    if lhs.directoryToken != rhs.directoryToken {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_FileContent: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".FileContent"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}info\0\u{1}data\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._info) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.data) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    try { if let v = self._info {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    if !self.data.isEmpty {
+      try visitor.visitSingularBytesField(value: self.data, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_FileContent, rhs: Blocktree_V1_FileContent) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs._info != rhs._info {return false}
+    if lhs.data != rhs.data {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_TransactRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".TransactRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{1}checks\0\u{1}steps\0\u{1}operation\0\u{1}permanent\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.directory) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.checks) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.steps) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.permanent) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.directory.isEmpty {
+      try visitor.visitSingularStringField(value: self.directory, fieldNumber: 1)
+    }
+    if !self.checks.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.checks, fieldNumber: 2)
+    }
+    if !self.steps.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.steps, fieldNumber: 3)
+    }
+    try { if let v = self._operation {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    if self.permanent != false {
+      try visitor.visitSingularBoolField(value: self.permanent, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_TransactRequest, rhs: Blocktree_V1_TransactRequest) -> Bool {
+    if lhs.directory != rhs.directory {return false}
+    if lhs.checks != rhs.checks {return false}
+    if lhs.steps != rhs.steps {return false}
+    if lhs.permanent != rhs.permanent {return false}
+    if lhs._operation != rhs._operation {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_Check: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".Check"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}content_token\0\u{1}exists\0\u{3}lock_token\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try {
+        var v: String?
+        try decoder.decodeSingularStringField(value: &v)
+        if let v = v {
+          if self.condition != nil {try decoder.handleConflictingOneOf()}
+          self.condition = .contentToken(v)
+        }
+      }()
+      case 3: try {
+        var v: Bool?
+        try decoder.decodeSingularBoolField(value: &v)
+        if let v = v {
+          if self.condition != nil {try decoder.handleConflictingOneOf()}
+          self.condition = .exists(v)
+        }
+      }()
+      case 4: try {
+        var v: UInt64?
+        try decoder.decodeSingularUInt64Field(value: &v)
+        if let v = v {
+          if self.condition != nil {try decoder.handleConflictingOneOf()}
+          self.condition = .lockToken(v)
+        }
+      }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    switch self.condition {
+    case .contentToken?: try {
+      guard case .contentToken(let v)? = self.condition else { preconditionFailure() }
+      try visitor.visitSingularStringField(value: v, fieldNumber: 2)
+    }()
+    case .exists?: try {
+      guard case .exists(let v)? = self.condition else { preconditionFailure() }
+      try visitor.visitSingularBoolField(value: v, fieldNumber: 3)
+    }()
+    case .lockToken?: try {
+      guard case .lockToken(let v)? = self.condition else { preconditionFailure() }
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 4)
+    }()
+    case nil: break
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_Check, rhs: Blocktree_V1_Check) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.condition != rhs.condition {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_Step: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".Step"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}write\0\u{1}remove\0\u{3}rename_to\0\u{3}make_directory\0\u{1}mode\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try {
+        var v: Data?
+        try decoder.decodeSingularBytesField(value: &v)
+        if let v = v {
+          if self.change != nil {try decoder.handleConflictingOneOf()}
+          self.change = .write(v)
+        }
+      }()
+      case 3: try {
+        var v: Bool?
+        try decoder.decodeSingularBoolField(value: &v)
+        if let v = v {
+          if self.change != nil {try decoder.handleConflictingOneOf()}
+          self.change = .remove(v)
+        }
+      }()
+      case 4: try {
+        var v: String?
+        try decoder.decodeSingularStringField(value: &v)
+        if let v = v {
+          if self.change != nil {try decoder.handleConflictingOneOf()}
+          self.change = .renameTo(v)
+        }
+      }()
+      case 5: try {
+        var v: Bool?
+        try decoder.decodeSingularBoolField(value: &v)
+        if let v = v {
+          if self.change != nil {try decoder.handleConflictingOneOf()}
+          self.change = .makeDirectory(v)
+        }
+      }()
+      case 6: try { try decoder.decodeSingularUInt32Field(value: &self._mode) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    switch self.change {
+    case .write?: try {
+      guard case .write(let v)? = self.change else { preconditionFailure() }
+      try visitor.visitSingularBytesField(value: v, fieldNumber: 2)
+    }()
+    case .remove?: try {
+      guard case .remove(let v)? = self.change else { preconditionFailure() }
+      try visitor.visitSingularBoolField(value: v, fieldNumber: 3)
+    }()
+    case .renameTo?: try {
+      guard case .renameTo(let v)? = self.change else { preconditionFailure() }
+      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+    }()
+    case .makeDirectory?: try {
+      guard case .makeDirectory(let v)? = self.change else { preconditionFailure() }
+      try visitor.visitSingularBoolField(value: v, fieldNumber: 5)
+    }()
+    case nil: break
+    }
+    try { if let v = self._mode {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 6)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_Step, rhs: Blocktree_V1_Step) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.change != rhs.change {return false}
+    if lhs._mode != rhs._mode {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_TransactResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".TransactResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}content_tokens\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedStringField(value: &self.contentTokens) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.contentTokens.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.contentTokens, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_TransactResponse, rhs: Blocktree_V1_TransactResponse) -> Bool {
+    if lhs.contentTokens != rhs.contentTokens {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -8914,7 +9612,7 @@ nonisolated extension Blocktree_V1_FilesystemServiceSessionRequest: SwiftProtobu
 
 nonisolated extension Blocktree_V1_FilesystemOperation: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FilesystemOperation"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}stat\0\u{1}list\0\u{3}make_directory\0\u{3}make_symbolic_link\0\u{3}read_symbolic_link\0\u{3}make_link\0\u{1}read\0\u{1}write\0\u{1}truncate\0\u{1}rename\0\u{1}remove\0\u{3}set_attributes\0\u{3}stat_filesystem\0\u{3}open_file\0\u{3}keep_files\0\u{3}lock_file\0\u{3}find_file_lock\0\u{3}close_files\0\u{3}read_extended_attributes\0\u{3}change_extended_attribute\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}stat\0\u{1}list\0\u{3}make_directory\0\u{3}make_symbolic_link\0\u{3}read_symbolic_link\0\u{3}make_link\0\u{1}read\0\u{1}write\0\u{1}truncate\0\u{1}rename\0\u{1}remove\0\u{3}set_attributes\0\u{3}stat_filesystem\0\u{3}open_file\0\u{3}keep_files\0\u{3}lock_file\0\u{3}find_file_lock\0\u{3}close_files\0\u{3}read_extended_attributes\0\u{3}change_extended_attribute\0\u{3}read_files\0\u{1}transact\0")
 
   fileprivate class _StorageClass {
     var _id: UInt64 = 0
@@ -9210,6 +9908,32 @@ nonisolated extension Blocktree_V1_FilesystemOperation: SwiftProtobuf.Message, S
             _storage._operation = .changeExtendedAttribute(v)
           }
         }()
+        case 22: try {
+          var v: Blocktree_V1_ReadFilesRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .readFiles(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .readFiles(v)
+          }
+        }()
+        case 23: try {
+          var v: Blocktree_V1_TransactRequest?
+          var hadOneofValue = false
+          if let current = _storage._operation {
+            hadOneofValue = true
+            if case .transact(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._operation = .transact(v)
+          }
+        }()
         default: break
         }
       }
@@ -9306,6 +10030,14 @@ nonisolated extension Blocktree_V1_FilesystemOperation: SwiftProtobuf.Message, S
         guard case .changeExtendedAttribute(let v)? = _storage._operation else { preconditionFailure() }
         try visitor.visitSingularMessageField(value: v, fieldNumber: 21)
       }()
+      case .readFiles?: try {
+        guard case .readFiles(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 22)
+      }()
+      case .transact?: try {
+        guard case .transact(let v)? = _storage._operation else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 23)
+      }()
       case nil: break
       }
     }
@@ -9360,7 +10092,7 @@ nonisolated extension Blocktree_V1_FilesystemServiceSessionResponse: SwiftProtob
 
 nonisolated extension Blocktree_V1_FilesystemResult: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FilesystemResult"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}failure\0\u{1}info\0\u{1}list\0\u{3}symbolic_link\0\u{1}read\0\u{1}remove\0\u{1}filesystem\0\u{1}opened\0\u{1}kept\0\u{1}locked\0\u{3}found_lock\0\u{1}closed\0\u{3}extended_attributes\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}failure\0\u{1}info\0\u{1}list\0\u{3}symbolic_link\0\u{1}read\0\u{1}remove\0\u{1}filesystem\0\u{1}opened\0\u{1}kept\0\u{1}locked\0\u{3}found_lock\0\u{1}closed\0\u{3}extended_attributes\0\u{1}files\0\u{1}transacted\0")
 
   fileprivate class _StorageClass {
     var _id: UInt64 = 0
@@ -9565,6 +10297,32 @@ nonisolated extension Blocktree_V1_FilesystemResult: SwiftProtobuf.Message, Swif
             _storage._result = .extendedAttributes(v)
           }
         }()
+        case 15: try {
+          var v: Blocktree_V1_ReadFilesResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .files(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .files(v)
+          }
+        }()
+        case 16: try {
+          var v: Blocktree_V1_TransactResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .transacted(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .transacted(v)
+          }
+        }()
         default: break
         }
       }
@@ -9632,6 +10390,14 @@ nonisolated extension Blocktree_V1_FilesystemResult: SwiftProtobuf.Message, Swif
       case .extendedAttributes?: try {
         guard case .extendedAttributes(let v)? = _storage._result else { preconditionFailure() }
         try visitor.visitSingularMessageField(value: v, fieldNumber: 14)
+      }()
+      case .files?: try {
+        guard case .files(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
+      }()
+      case .transacted?: try {
+        guard case .transacted(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 16)
       }()
       case nil: break
       }

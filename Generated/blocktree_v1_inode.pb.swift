@@ -527,6 +527,12 @@ public nonisolated struct Blocktree_V1_AttributesPart: @unchecked Sendable {
   /// Clears the value of `share`. Subsequent reads from it will return its default value.
   public mutating func clearShare() {_uniqueStorage()._share = nil}
 
+  /// For a regular file: whether it is a held file, which the leader removes when it has no exclusive lock.
+  public var isHeld: Bool {
+    get {_storage._isHeld}
+    set {_uniqueStorage()._isHeld = newValue}
+  }
+
   /// For the root directory, after the recovery of its owner: the key id of the only authority, besides the root key,
   /// whose new credentials are accepted. 32 bytes; empty to accept all.
   public var soleAuthority: Data {
@@ -1319,7 +1325,7 @@ nonisolated extension Blocktree_V1_SealedEpochKey: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".AttributesPart"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}type\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{1}readcaps\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}modified_ns\0\u{3}modified_at_version\0\u{3}created_ns\0\u{3}acting_for\0\u{3}served_by_generation\0\u{3}cut_off\0\u{3}extended_attributes\0\u{1}accessed\0\u{1}modified\0\u{1}share\0\u{4}\u{a}sole_authority\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{1}type\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{1}readcaps\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}modified_ns\0\u{3}modified_at_version\0\u{3}created_ns\0\u{3}acting_for\0\u{3}served_by_generation\0\u{3}cut_off\0\u{3}extended_attributes\0\u{1}accessed\0\u{1}modified\0\u{1}share\0\u{3}is_held\0\u{4}\u{9}sole_authority\0")
 
   fileprivate class _StorageClass {
     var _fileID: Blocktree_V1_FileId? = nil
@@ -1342,6 +1348,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
     var _accessed: Blocktree_V1_FileTime? = nil
     var _modified: Blocktree_V1_FileTime? = nil
     var _share: Blocktree_V1_Share? = nil
+    var _isHeld: Bool = false
     var _soleAuthority: Data = Data()
 
       // This property is used as the initial default value for new instances of the type.
@@ -1373,6 +1380,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
       _accessed = source._accessed
       _modified = source._modified
       _share = source._share
+      _isHeld = source._isHeld
       _soleAuthority = source._soleAuthority
     }
   }
@@ -1412,6 +1420,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
         case 18: try { try decoder.decodeSingularMessageField(value: &_storage._accessed) }()
         case 19: try { try decoder.decodeSingularMessageField(value: &_storage._modified) }()
         case 20: try { try decoder.decodeSingularMessageField(value: &_storage._share) }()
+        case 21: try { try decoder.decodeSingularBoolField(value: &_storage._isHeld) }()
         case 30: try { try decoder.decodeSingularBytesField(value: &_storage._soleAuthority) }()
         default: break
         }
@@ -1485,6 +1494,9 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
       try { if let v = _storage._share {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
       } }()
+      if _storage._isHeld != false {
+        try visitor.visitSingularBoolField(value: _storage._isHeld, fieldNumber: 21)
+      }
       if !_storage._soleAuthority.isEmpty {
         try visitor.visitSingularBytesField(value: _storage._soleAuthority, fieldNumber: 30)
       }
@@ -1517,6 +1529,7 @@ nonisolated extension Blocktree_V1_AttributesPart: SwiftProtobuf.Message, SwiftP
         if _storage._accessed != rhs_storage._accessed {return false}
         if _storage._modified != rhs_storage._modified {return false}
         if _storage._share != rhs_storage._share {return false}
+        if _storage._isHeld != rhs_storage._isHeld {return false}
         if _storage._soleAuthority != rhs_storage._soleAuthority {return false}
         return true
       }

@@ -10,6 +10,11 @@
 
 /// Locks that the local endpoint holds for a program.
 
+#if canImport(FoundationEssentials)
+public import FoundationEssentials
+#else
+public import Foundation
+#endif
 public import SwiftProtobuf
 
 // If the compiler emits an error on this type, it is because this file
@@ -45,11 +50,28 @@ public nonisolated struct Blocktree_V1_HoldLockRequest: Sendable {
   /// Clears the value of `waitMs`. Subsequent reads from it will return its default value.
   public mutating func clearWaitMs() {self._waitMs = nil}
 
+  /// Creates a held file with this content, of at most 64 KiB, and locks it. The file exists only while the call is
+  /// open, so others can read and watch it as a registry entry, or as a leader's address. If another program holds the
+  /// name, the call waits for it. Needs permission to write the directory, and excludes `shared`.
+  ///
+  /// During an outage the call stays open, and sends `valid_ms` 0. It promises time again if the file has survived.
+  ///
+  /// Errors: ALREADY_EXISTS if an ordinary file has the name; CROSS_GENERATION directly in a site's directory.
+  public var content: Data {
+    get {_content ?? Data()}
+    set {_content = newValue}
+  }
+  /// Returns true if `content` has been explicitly set.
+  public var hasContent: Bool {self._content != nil}
+  /// Clears the value of `content`. Subsequent reads from it will return its default value.
+  public mutating func clearContent() {self._content = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _waitMs: UInt32? = nil
+  fileprivate var _content: Data? = nil
 }
 
 /// Grants, renews or withdraws a lock.
@@ -83,7 +105,7 @@ fileprivate nonisolated let _protobuf_package = "blocktree.v1"
 
 nonisolated extension Blocktree_V1_HoldLockRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".HoldLockRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}shared\0\u{3}wait_ms\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}shared\0\u{3}wait_ms\0\u{1}content\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -94,6 +116,7 @@ nonisolated extension Blocktree_V1_HoldLockRequest: SwiftProtobuf.Message, Swift
       case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.shared) }()
       case 3: try { try decoder.decodeSingularUInt32Field(value: &self._waitMs) }()
+      case 4: try { try decoder.decodeSingularBytesField(value: &self._content) }()
       default: break
       }
     }
@@ -113,6 +136,9 @@ nonisolated extension Blocktree_V1_HoldLockRequest: SwiftProtobuf.Message, Swift
     try { if let v = self._waitMs {
       try visitor.visitSingularUInt32Field(value: v, fieldNumber: 3)
     } }()
+    try { if let v = self._content {
+      try visitor.visitSingularBytesField(value: v, fieldNumber: 4)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -120,6 +146,7 @@ nonisolated extension Blocktree_V1_HoldLockRequest: SwiftProtobuf.Message, Swift
     if lhs.path != rhs.path {return false}
     if lhs.shared != rhs.shared {return false}
     if lhs._waitMs != rhs._waitMs {return false}
+    if lhs._content != rhs._content {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -567,7 +567,7 @@ public nonisolated struct Blocktree_V1_HeldLock: Sendable {
   /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
   public mutating func clearFileID() {self._fileID = nil}
 
-  /// The holder of the lock, as in ChangeLockRequest.
+  /// The holder of the lock, as in ChangeLockRequest. Empty for any holder of an exclusive lock with this token.
   public var holder: Data = Data()
 
   /// The last token that ChangeLock has returned for this holder and file.

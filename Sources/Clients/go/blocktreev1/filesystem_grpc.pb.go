@@ -83,6 +83,24 @@ type FilesystemServiceClient interface {
 	//
 	// For applications; only reads. Local endpoint: routed.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error)
+	// Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
+	// the call. An error about one of `paths` has its index in the metadata "path".
+	//
+	// Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
+	// CROSS_GENERATION as for Transact.
+	//
+	// For applications; only reads. Local endpoint: routed.
+	ReadFiles(ctx context.Context, in *ReadFilesRequest, opts ...grpc.CallOption) (*ReadFilesResponse, error)
+	// Checks conditions, and makes several changes in one atomic step: all of them, or none. A check needs the
+	// permissions of Stat, and a step those of its single call. An error about one of them has its index in the metadata
+	// "check" or "step".
+	//
+	// Errors: FILE_CHANGED, ALREADY_EXISTS, NOT_FOUND or FENCED for a failed check; those of Write, Remove, Rename and
+	// MakeDirectory; INVALID_REQUEST for two steps on one name or file; WRONG_TYPE for a credential file;
+	// CROSS_GENERATION for files or names that another cluster stores, such as those directly in a site's directory.
+	//
+	// For applications; changes state. Local endpoint: routed.
+	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
 	// --- Advanced ---
 	// Creates a symbolic link. Needs permission to write the parent directory.
 	//
@@ -485,6 +503,24 @@ func (x *filesystemServiceWatchClient) Recv() (*WatchResponse, error) {
 		return nil, err
 	}
 	return m, nil
+}
+
+func (c *filesystemServiceClient) ReadFiles(ctx context.Context, in *ReadFilesRequest, opts ...grpc.CallOption) (*ReadFilesResponse, error) {
+	out := new(ReadFilesResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/ReadFiles", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *filesystemServiceClient) Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error) {
+	out := new(TransactResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/Transact", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 func (c *filesystemServiceClient) MakeSymbolicLink(ctx context.Context, in *MakeSymbolicLinkRequest, opts ...grpc.CallOption) (*MakeSymbolicLinkResponse, error) {
@@ -916,6 +952,24 @@ type FilesystemServiceServer interface {
 	//
 	// For applications; only reads. Local endpoint: routed.
 	Watch(*WatchRequest, FilesystemService_WatchServer) error
+	// Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
+	// the call. An error about one of `paths` has its index in the metadata "path".
+	//
+	// Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
+	// CROSS_GENERATION as for Transact.
+	//
+	// For applications; only reads. Local endpoint: routed.
+	ReadFiles(context.Context, *ReadFilesRequest) (*ReadFilesResponse, error)
+	// Checks conditions, and makes several changes in one atomic step: all of them, or none. A check needs the
+	// permissions of Stat, and a step those of its single call. An error about one of them has its index in the metadata
+	// "check" or "step".
+	//
+	// Errors: FILE_CHANGED, ALREADY_EXISTS, NOT_FOUND or FENCED for a failed check; those of Write, Remove, Rename and
+	// MakeDirectory; INVALID_REQUEST for two steps on one name or file; WRONG_TYPE for a credential file;
+	// CROSS_GENERATION for files or names that another cluster stores, such as those directly in a site's directory.
+	//
+	// For applications; changes state. Local endpoint: routed.
+	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
 	// --- Advanced ---
 	// Creates a symbolic link. Needs permission to write the parent directory.
 	//
@@ -1198,6 +1252,12 @@ func (UnimplementedFilesystemServiceServer) Remove(context.Context, *RemoveReque
 func (UnimplementedFilesystemServiceServer) Watch(*WatchRequest, FilesystemService_WatchServer) error {
 	return status.Errorf(codes.Unimplemented, "method Watch not implemented")
 }
+func (UnimplementedFilesystemServiceServer) ReadFiles(context.Context, *ReadFilesRequest) (*ReadFilesResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ReadFiles not implemented")
+}
+func (UnimplementedFilesystemServiceServer) Transact(context.Context, *TransactRequest) (*TransactResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Transact not implemented")
+}
 func (UnimplementedFilesystemServiceServer) MakeSymbolicLink(context.Context, *MakeSymbolicLinkRequest) (*MakeSymbolicLinkResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method MakeSymbolicLink not implemented")
 }
@@ -1457,6 +1517,42 @@ type filesystemServiceWatchServer struct {
 
 func (x *filesystemServiceWatchServer) Send(m *WatchResponse) error {
 	return x.ServerStream.SendMsg(m)
+}
+
+func _FilesystemService_ReadFiles_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadFilesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesystemServiceServer).ReadFiles(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.FilesystemService/ReadFiles",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesystemServiceServer).ReadFiles(ctx, req.(*ReadFilesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _FilesystemService_Transact_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TransactRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesystemServiceServer).Transact(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.FilesystemService/Transact",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesystemServiceServer).Transact(ctx, req.(*TransactRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _FilesystemService_MakeSymbolicLink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -2049,6 +2145,14 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Remove",
 			Handler:    _FilesystemService_Remove_Handler,
+		},
+		{
+			MethodName: "ReadFiles",
+			Handler:    _FilesystemService_ReadFiles_Handler,
+		},
+		{
+			MethodName: "Transact",
+			Handler:    _FilesystemService_Transact_Handler,
 		},
 		{
 			MethodName: "MakeSymbolicLink",

@@ -1428,7 +1428,7 @@ type HeldLock struct {
 
 	// The locked file.
 	FileId *FileId `protobuf:"bytes,1,opt,name=file_id,json=fileId,proto3" json:"file_id,omitempty"`
-	// The holder of the lock, as in ChangeLockRequest.
+	// The holder of the lock, as in ChangeLockRequest. Empty for any holder of an exclusive lock with this token.
 	Holder []byte `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
 	// The last token that ChangeLock has returned for this holder and file.
 	Token uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
