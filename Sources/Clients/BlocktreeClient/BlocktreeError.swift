@@ -130,7 +130,7 @@ public struct BlocktreeError: Error, Hashable, Sendable, CustomStringConvertible
   /// The exact cause; nil if neither a Blocktree process nor this library has named one.
   public let reason: Reason?
   /// A text for people.
-  public let message: String
+  public internal(set) var message: String
   /// The message in its parts, if this program has made the error and it advises a command.
   package var explanation: Explanation?
   /// Details for programs, as the schema lists them for each reason.

@@ -24,8 +24,9 @@ public struct ClientConfiguration: Hashable, Sendable {
   ///
   /// Programs with a tracer for swift-distributed-tracing do not need this: their calls belong to the current span.
   public var traceparent: String?
-  /// Whether content that a write, rename or truncation replaces goes to the trash, where a trash rule applies. To skip
-  /// the trash only for some operations, use ``Client/permanent``.
+  /// Whether content that a write, rename or truncation replaces goes to the trash, where a trash rule applies. A
+  /// transaction that also removes files uses the trash in any case. To skip the trash only for some operations, use
+  /// ``Client/permanent``.
   public var keepsReplacedFiles: Bool
   /// The age in seconds from which the caller's own content goes to the trash, for programs that do not know about the
   /// trash, such as those in a mounted directory. 0 for all other programs.

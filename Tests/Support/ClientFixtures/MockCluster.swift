@@ -594,6 +594,17 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     if self.cluster.state.withLock({ !$0.watchAnswers.isEmpty }) { throw Declined(reason: "NOT_SERVING") }
   }
 
+  func readFiles(
+    request: Blocktree_V1_ReadFilesRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ReadFilesResponse { throw self.unimplemented }
+
+  func transact(
+    request: Blocktree_V1_TransactRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_TransactResponse {
+    _ = try self.change(request.directory, "transact", request.hasOperation ? request.operation : nil)
+    return .init()
+  }
+
   func findFileLock(
     request: Blocktree_V1_FindFileLockRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FindFileLockResponse { throw self.unimplemented }

@@ -57,6 +57,8 @@ enum RequestPaths {
     case "blocktree.v1.FilesystemService/Rename": return Blocktree_V1_RenameRequest.self
     case "blocktree.v1.FilesystemService/Remove": return Blocktree_V1_RemoveRequest.self
     case "blocktree.v1.FilesystemService/Watch": return Blocktree_V1_WatchRequest.self
+    case "blocktree.v1.FilesystemService/ReadFiles": return Blocktree_V1_ReadFilesRequest.self
+    case "blocktree.v1.FilesystemService/Transact": return Blocktree_V1_TransactRequest.self
     case "blocktree.v1.FilesystemService/MakeSymbolicLink": return Blocktree_V1_MakeSymbolicLinkRequest.self
     case "blocktree.v1.FilesystemService/ReadSymbolicLink": return Blocktree_V1_ReadSymbolicLinkRequest.self
     case "blocktree.v1.FilesystemService/MakeLink": return Blocktree_V1_MakeLinkRequest.self
@@ -135,6 +137,8 @@ extension Blocktree_V1_FilesystemOperation: PathNamingRequest {
     case .closeFiles(let request)?: request.namedPaths
     case .readExtendedAttributes(let request)?: request.namedPaths
     case .changeExtendedAttribute(let request)?: request.namedPaths
+    case .readFiles(let request)?: request.namedPaths
+    case .transact(let request)?: request.namedPaths
     case nil: []
     }
   }
@@ -190,6 +194,14 @@ extension Blocktree_V1_RemoveRequest: PathNamingRequest {
 
 extension Blocktree_V1_WatchRequest: PathNamingRequest {
   var namedPaths: [String] { [self.path] }
+}
+
+extension Blocktree_V1_ReadFilesRequest: PathNamingRequest {
+  var namedPaths: [String] { [self.directory] }
+}
+
+extension Blocktree_V1_TransactRequest: PathNamingRequest {
+  var namedPaths: [String] { [self.directory] }
 }
 
 extension Blocktree_V1_MakeSymbolicLinkRequest: PathNamingRequest {

@@ -84,6 +84,8 @@ package struct RoutedAPI: ByteCallee {
     case "ChangeExtendedAttribute":
       try await request.route(Blocktree_V1_ChangeExtendedAttributeRequest.self, handle: \.openFile)
     case "StatFilesystem": try await request.route(Blocktree_V1_StatFilesystemRequest.self)
+    case "ReadFiles": try await request.route(Blocktree_V1_ReadFilesRequest.self)
+    case "Transact": try await request.route(Blocktree_V1_TransactRequest.self)
     case "Read": try await request.read()
     case "Copy": try await request.copy()
     case "Watch": try await request.watch()

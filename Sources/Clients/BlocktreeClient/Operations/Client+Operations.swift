@@ -48,9 +48,11 @@ extension Client {
 }
 
 extension FileRequest {
-  /// Whether all members give the same answer. Each member has its own disk.
+  /// Whether all members give the same answer. Each member has its own disk, and only the leader can hold back writers
+  /// for a snapshot.
   fileprivate var suitsAnyMember: Bool {
-    !self.call.isMutation && !(self.call is Blocktree_V1_StatFilesystemRequest)
+    !(self.call.isMutation || self.call is Blocktree_V1_StatFilesystemRequest
+      || self.call is Blocktree_V1_ReadFilesRequest)
   }
 
   fileprivate func send(

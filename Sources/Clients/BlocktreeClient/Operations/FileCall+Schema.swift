@@ -60,6 +60,12 @@ extension Blocktree_V1_ReadExtendedAttributesRequest: FileQuery, FileTargetCall,
   }
 }
 
+extension Blocktree_V1_ReadFilesRequest: FileQuery, BaseDirectoryCall {
+  func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
+    .files(try await connection.filesystem.readFiles(self, options: options))
+  }
+}
+
 // MARK: Operations that change something
 
 extension Blocktree_V1_MakeDirectoryRequest: FileChange, NameTargetCall {
@@ -198,6 +204,16 @@ extension Blocktree_V1_RemoveRequest: FileChange, NameTargetCall {
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
     .remove(try await connection.filesystem.remove(self, options: options))
+  }
+}
+
+extension Blocktree_V1_TransactRequest: FileChange, BaseDirectoryCall {
+  /// `permanent` would also delete the removed files.
+  mutating func skipTrashForReplaced() { if !self.steps.contains(where: \.remove) { self.skipTrash() } }
+  mutating func skipTrash() { self.permanent = true }
+
+  func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
+    .transacted(try await connection.filesystem.transact(self, options: options))
   }
 }
 

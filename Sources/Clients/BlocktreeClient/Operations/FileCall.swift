@@ -15,7 +15,8 @@ protocol FileMessage: Sendable {
 /// An operation on files: its request, and everything that the client must know about it.
 ///
 /// A new operation defines in `FileCall+Schema.swift` how it is sent. It adopts ``FileQuery``, or ``FileChange`` if it
-/// changes something; and ``FileTargetCall``, ``NameTargetCall`` or ``TwoNameCall``, which select the cluster.
+/// changes something; and ``FileTargetCall``, ``NameTargetCall``, ``TwoNameCall`` or ``BaseDirectoryCall``, which
+/// select the cluster.
 protocol FileCall: FileMessage {
   /// Whether the operation changes something.
   var isMutation: Bool { get }
@@ -113,6 +114,15 @@ protocol NameTargetCall: OnePathCall {}
 
 extension NameTargetCall {
   static var levelsAbovePath: Int { 1 }
+}
+
+/// An operation on files below one directory.
+protocol BaseDirectoryCall: FileCall {
+  var directory: String { get set }
+}
+
+extension BaseDirectoryCall {
+  mutating func setFileReferences(_ places: [PathAndFileID]) {}
 }
 
 /// An operation on two names, which must belong to the same generation.

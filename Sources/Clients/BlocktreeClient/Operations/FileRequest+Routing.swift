@@ -25,6 +25,18 @@ extension OnePathCall {
   }
 }
 
+extension BaseDirectoryCall {
+  func performRouted<Result>(
+    by router: ClientRouter, timeout: Duration?, _ attempt: FileRequest.Attempt<Result>
+  ) async throws -> Result {
+    try await router.performRouted(self.directory, timeout: timeout, isMutation: self.isMutation) { now in
+      var call: Self = self
+      if now.hasFollowedSymbolicLinks { call.directory = now.path }
+      return try await attempt(FileRequest(call: call), &now)
+    }
+  }
+}
+
 extension TwoNameCall {
   func performRouted<Result>(
     by router: ClientRouter, timeout: Duration?, _ attempt: FileRequest.Attempt<Result>

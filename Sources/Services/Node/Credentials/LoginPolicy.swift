@@ -17,7 +17,7 @@ enum LoginPolicy {
       "Rename", "Remove", "OpenFile", "KeepFiles", "LockFile", "FindFileLock", "CloseFiles", "SetAttributes",
       "ReadExtendedAttributes", "ChangeExtendedAttribute", "StatFilesystem", "Watch", "HoldLeases", "OpenSession",
       "CancelOperation", "Session", "Grant", "Revoke", "ChangeShare", "ListShares", "Upload", "CancelUpload",
-      "FindEntries", "Copy",
+      "FindEntries", "Copy", "ReadFiles", "Transact",
     ],
     "blocktree.v1.WebLinkService": ["MakeWebLink", "ListWebLinks", "WithdrawWebLink", "OpenWebLink"],
     // Clients need these to find and reach the leader, and to list people.

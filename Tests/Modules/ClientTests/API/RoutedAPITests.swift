@@ -64,6 +64,17 @@ struct RoutedAPITests {
     }
   }
 
+  @Test("A transaction goes to the leader, and gets an operation id")
+  func transaction() async throws {
+    try await MockCluster.run { cluster in
+      try await cluster.withClient(knowing: [1]) { client in
+        let request = Blocktree_V1_TransactRequest.with { $0.directory = "/bank" }
+        _ = try await self.call("blocktree.v1.FilesystemService/Transact", request, client)
+        #expect(cluster.state.withLock { $0.changes } == ["/bank: transact, numbered"])
+      }
+    }
+  }
+
   @Test("The health check knows LockService, which nodes do not have")
   func lockHealth() async throws {
     try await MockCluster.run(1) { cluster in
