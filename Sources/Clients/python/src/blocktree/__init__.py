@@ -18,7 +18,10 @@ from ._domain import Domain, connect
 from ._errors import (
     AlreadyExists,
     Error,
+    Fenced,
+    FileChanged,
     IsADirectory,
+    Locked,
     NotADirectory,
     NotEmpty,
     NotFound,
@@ -31,6 +34,8 @@ from ._lock_request import LockRequest
 from ._messages import Message, Refusal
 from ._pending import PendingFile
 from ._profile import Profile, tls_name
+from ._snapshot import Snapshot
+from ._transaction import Transaction
 from ._watch import Watch
 
 __version__ = "1.5.0"
@@ -39,10 +44,13 @@ __all__ = [
     "AlreadyExists",
     "Domain",
     "Error",
+    "Fenced",
+    "FileChanged",
     "HostResult",
     "IsADirectory",
     "Lock",
     "LockRequest",
+    "Locked",
     "Message",
     "NotADirectory",
     "NotEmpty",
@@ -51,6 +59,8 @@ __all__ = [
     "PermissionDenied",
     "Profile",
     "Refusal",
+    "Snapshot",
+    "Transaction",
     "Unavailable",
     "Watch",
     "connect",

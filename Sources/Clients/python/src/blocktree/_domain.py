@@ -20,21 +20,24 @@ from . import _files, _messages, _watch
 from ._broadcast import Broadcast, HostResult
 from ._cancellation import Cancellation
 from ._connection import closed
-from ._errors import make_error, refuse_stale
+from ._errors import Locked, NotFound, make_error, refuse_stale
 from ._exposed import ServiceName
 from ._fork import GUARD
+from ._held import HELD_WAIT, HeldName
 from ._lock import Lock
 from ._lock_request import LockRequest
 from ._messages import CALL, SEND, Data, Handler, Services, payload
-from ._paths import parent
+from ._paths import Path, parent
 from ._pending import PendingFile, PendingText
 from ._profile import Profile
 from ._ranges import RangeSource
 from ._router import Router
 from ._service_channel import ServiceChannel
 from ._service_finder import ServiceFinder
+from ._snapshot import Snapshot, read_snapshot, relative_paths
 from ._source import Source
 from ._stubs import FollowingChannel
+from ._transaction import Transaction, transact
 from ._upload import Upload, write_header
 from ._watch import Watch
 from .v1 import filesystem_pb2 as fs
@@ -43,7 +46,7 @@ from .v1.filesystem_pb2_grpc import FilesystemServiceStub
 from .v1.types_pb2 import FILE_TYPE_DIRECTORY
 
 Stub = TypeVar("Stub")
-Path = str | os.PathLike[str]
+Result = TypeVar("Result")
 
 
 def warn_stale(path: str) -> None:
@@ -113,17 +116,20 @@ class Domain:
         `on_stale` gets the path for each page from a cached copy, which may lack names. The default logs a warning.
         """
         request = fs.ListRequest(path=os.fsdecode(path), with_info=with_info)
+        for entry in self._entries(request, on_stale):
+            if with_info and not (partial or entry.is_withheld or entry.HasField("info")):
+                try:
+                    entry.info.CopyFrom(self.stat(posixpath.join(request.path, entry.name), follow=False))
+                except PermissionError:
+                    entry.is_withheld = True
+            yield entry
+
+    def _entries(self, request: fs.ListRequest, on_stale: Callable[[str], object]) -> Iterator[fs.DirectoryEntry]:
         while True:
             page = self._files.List(request)
             if page.is_stale:
                 on_stale(request.path)
-            for entry in page.entries:
-                if with_info and not (partial or entry.is_withheld or entry.HasField("info")):
-                    try:
-                        entry.info.CopyFrom(self.stat(posixpath.join(request.path, entry.name), follow=False))
-                    except PermissionError:
-                        entry.is_withheld = True
-                yield entry
+            yield from page.entries
             if not page.next_cursor:
                 return
             request.cursor = page.next_cursor
@@ -249,12 +255,22 @@ class Domain:
         request = fs.MakeDirectoryRequest(path=os.fsdecode(path), parents=parents, exact_mode=mode)
         return self._files.MakeDirectory(request).info
 
-    def remove(self, path: Path, *, permanent: bool = False) -> None:
+    def remove(self, path: Path, *, if_unchanged: fs.FileInfo | str | None = None, permanent: bool = False) -> None:
         """Removes a file, a symbolic link or an empty directory, to the trash where possible.
 
-        With `permanent`, deletes it at once, together with its versions.
+        With `permanent`, deletes it at once, together with its versions. `if_unchanged` is as in `write`.
         """
-        self._files.Remove(fs.RemoveRequest(path=os.fsdecode(path), kind=fs.REMOVE_KIND_ANY, permanent=permanent))
+        request = fs.RemoveRequest(path=os.fsdecode(path), kind=fs.REMOVE_KIND_ANY, permanent=permanent)
+        if if_unchanged is not None:
+            request.kind = fs.REMOVE_KIND_UNCHANGED
+            if isinstance(if_unchanged, str):
+                request.expected.content_token = if_unchanged
+            elif if_unchanged.HasField("file_id"):
+                request.expected.content_token, request.expected.version = if_unchanged.content_token, if_unchanged.version
+                request.expected.file_id.CopyFrom(if_unchanged.file_id)
+            if not request.expected.ListFields():
+                raise ValueError("if_unchanged needs the description or token of an existing file")
+        self._files.Remove(request)
 
     def rename(self, source: Path, target: Path, *, replace: bool = True, permanent: bool = False) -> fs.FileInfo:
         """Renames a file or directory. Replaces an existing file or empty directory; `permanent` is as in `write`."""
@@ -262,22 +278,97 @@ class Domain:
         request = fs.RenameRequest(no_replace=not replace, permanent=permanent, **names)
         return self._files.Rename(request).info
 
-    def lock(self, path: Path, shared: bool = False, timeout: float | None = None) -> Lock:
+    def list_trash(self, directory: Path) -> Iterator[fs.DirectoryEntry]:
+        """The removed files and previous versions of one directory that the caller may restore, in no particular order.
+
+        The field `trash` of each entry has its former name, its kind, and the time of its removal.
+        """
+        return self._entries(fs.ListRequest(path=os.fsdecode(directory), trash=True, with_info=True), warn_stale)
+
+    def restore(self, directory: Path, item: fs.DirectoryEntry, *, to: Path | None = None) -> fs.FileInfo:
+        """Gives an item of `list_trash(directory)` its former name, or the path `to`. Never replaces a file.
+
+        Files that were removed from a restored directory one by one stay in that directory's trash.
+        """
+        if not item.trash.name:
+            raise ValueError("restore needs an item of list_trash")
+        target: Path = posixpath.join(directory, item.trash.original_name) if to is None else to
+        return self.rename(posixpath.join(directory, item.trash.name), target, replace=False)
+
+    # Several files as one
+
+    def read_files(self, directory: Path, paths: Iterable[Path] | None = None) -> Snapshot:
+        """Reads files below a directory as of one moment, with their content tokens: up to 1,000 files and 2 MiB.
+
+        `paths` are relative to the directory. Without them, this reads all regular files directly in it.
+        """
+        return read_snapshot(self._files, os.fsdecode(directory), None if paths is None else relative_paths(paths))
+
+    def transaction(self, directory: Path, *, permanent: bool = False) -> Transaction:
+        """Begins a transaction below a directory, which the end of a `with` block commits.
+
+        With `permanent`, replaced and removed files skip the trash.
+        """
+        return Transaction(self._files, os.fsdecode(directory), permanent)
+
+    def transact(
+        self,
+        directory: Path,
+        function: Callable[[Transaction], Result],
+        *,
+        permanent: bool = False,
+        timeout: float | None = None,
+    ) -> Result:
+        """Calls a function with a new transaction, commits that, and returns the function's result.
+
+        If a file that the function has read through the transaction changes first, the function runs again, so it
+        should have no other effects. After `timeout` seconds of conflicts, this raises `FileChanged`.
+        """
+        seconds: float = self.timeout if timeout is None else timeout
+        return transact(lambda: self.transaction(directory, permanent=permanent), function, seconds)
+
+    # Locks and watches
+
+    def lock(
+        self, path: Path, shared: bool = False, timeout: float | None = None, *, content: bytes | None = None
+    ) -> Lock:
         """Locks a file, and creates it if it does not exist. Use the result in a `with` statement.
 
-        Waits for other clients without a limit, or for `timeout` seconds: then the reason of the error is LOCKED.
+        Waits for other clients without a limit, or for `timeout` seconds: then it raises `Locked`. The lock is lost
+        within seconds if the path leads to another file.
+
+        With `content`, of up to 64 KiB, creates a held file, which exists only as long as the lock. An ordinary file
+        with that path raises `AlreadyExists`.
         """
-        return self._acquire(path, shared, timeout, None)
+        return self._acquire(path, shared, timeout, content, None)
 
-    def lock_async(self, path: Path, shared: bool = False, timeout: float | None = None) -> LockRequest:
+    def lock_async(
+        self, path: Path, shared: bool = False, timeout: float | None = None, *, content: bytes | None = None
+    ) -> LockRequest:
         """Locks a file as `lock` does, in an `async with` statement. A cancelled task leaves no lock behind."""
-        return LockRequest(lambda cancellation: self._acquire(path, shared, timeout, cancellation))
+        return LockRequest(lambda cancellation: self._acquire(path, shared, timeout, content, cancellation))
 
-    def _acquire(self, path: Path, shared: bool, timeout: float | None, cancellation: Cancellation | None) -> Lock:
+    def _acquire(
+        self, path: Path, shared: bool, timeout: float | None, content: bytes | None, cancellation: Cancellation | None
+    ) -> Lock:
+        if shared and content is not None:
+            raise ValueError("the lock of a held file cannot be shared")
+        path = os.fsdecode(path)
         deadline: float = math.inf if timeout is None else time.monotonic() + timeout
         while True:
-            wait: float = deadline - time.monotonic()
-            lock = Lock(self._router, os.fsdecode(path), shared, wait, self.timeout, cancellation)
+            if content is None:
+                lock = Lock(self._router, path, shared, deadline - time.monotonic(), self.timeout, cancellation)
+            else:
+                name: HeldName = HeldName(self._router, self._files, path, self.timeout, cancellation)
+                held: fs.FileInfo = name.create(content, deadline)
+                try:
+                    lock = Lock(self._router, path, False, HELD_WAIT, self.timeout, cancellation, held)
+                except NotFound:
+                    continue  # The leader removes a new file that stays unlocked, as during an outage.
+                except Locked:
+                    if time.monotonic() >= deadline:
+                        raise
+                    continue
             with GUARD.lock:
                 self._locks.add(lock)
             is_usable: bool = False

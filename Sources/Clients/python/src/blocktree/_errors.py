@@ -7,6 +7,8 @@ import contextlib
 import copy
 import errno
 import os
+import posixpath
+from collections.abc import Sequence
 from typing import Any
 
 import grpc
@@ -88,6 +90,14 @@ class Error(Exception):
                 self.filename = path
         return self
 
+    def _about_part(self, part: str, directory: str, paths: Sequence[str]) -> None:
+        """Names the path below `directory` whose index is in the metadata `part`, if there is one."""
+        index: str = self.metadata.get(part, "")
+        if index.isdecimal() and int(index) < len(paths):
+            self.args = (f"{part} {index}: {self.args[0].removeprefix(f'{directory}: ')}",)
+            self._path = ""
+            self._about(directory if paths[int(index)] == "." else posixpath.join(directory, paths[int(index)]))
+
     def __str__(self) -> str:
         return f"{Exception.__str__(self).removesuffix('.')} ({self.reason or self.code.name})"
 
@@ -128,6 +138,18 @@ class NotEmpty(Error, OSError):
     _errno = errno.ENOTEMPTY
 
 
+class FileChanged(Error):
+    """A file no longer has the content that the caller has read. Nothing was changed."""
+
+
+class Locked(Error):
+    """Another client has the lock, and the wait for it has ended."""
+
+
+class Fenced(Error):
+    """The caller's lock is no longer held."""
+
+
 # Not an OSError: fsspec and other libraries take every OSError of a listing for a missing directory.
 class Unavailable(Error):
     """No process has answered in time. A change may have been applied if its answer was lost."""
@@ -160,7 +182,14 @@ KINDS = {
     grpc.StatusCode.UNAVAILABLE: Unavailable,
     grpc.StatusCode.DEADLINE_EXCEEDED: Unavailable,
 }
-KINDS_BY_REASON = {"IS_DIRECTORY": IsADirectory, "NOT_DIRECTORY": NotADirectory, "NOT_EMPTY": NotEmpty}
+KINDS_BY_REASON = {
+    "FENCED": Fenced,
+    "FILE_CHANGED": FileChanged,
+    "IS_DIRECTORY": IsADirectory,
+    "LOCKED": Locked,
+    "NOT_DIRECTORY": NotADirectory,
+    "NOT_EMPTY": NotEmpty,
+}
 
 
 def make_error(message: str, code: grpc.StatusCode, reason: str = "", metadata: dict[str, str] | None = None) -> Error:

@@ -8,6 +8,7 @@ import math
 import os
 import threading
 import time
+from collections.abc import Callable
 from typing import Any
 
 import grpc
@@ -18,14 +19,17 @@ from ._connection import Connection, Method
 from ._errors import UNDONE, Error, from_call, is_transient, make_error
 from ._job import Job
 from ._router import Router
+from ._stubs import FollowingChannel
 from .v1 import filesystem_pb2 as fs
 from .v1 import types_pb2 as types
+from .v1.filesystem_pb2_grpc import FilesystemServiceStub
 
 # The longest wait for a conflicting lock in one call.
 WAIT_MAX: float = 2.0
 # A process that takes longer to answer may be gone, so the lock moves to another process.
 ANSWER_TIMEOUT: float = 2.0
 RENEWAL_INTERVAL: float = 1.0
+PATH_CHECK_INTERVAL: float = 3.0
 RETRY_PAUSE: float = 0.1
 # A lock counts as lost this long before its lease ends, so that the program has time to stop.
 LEASE_MARGIN: float = 2.0
@@ -75,14 +79,24 @@ class Opening:
 class LockLease:
     """The calls that acquire, renew, move and release a lock. One thread at a time makes them."""
 
-    def __init__(self, router: Router, path: str, shared: bool, cancellation: Cancellation | None = None) -> None:
+    def __init__(
+        self,
+        router: Router,
+        path: str,
+        shared: bool,
+        cancellation: Cancellation | None = None,
+        held_id: types.FileId | None = None,
+    ) -> None:
+        """With `held_id`, the lock is on that held file, and `renew` tries to get it back after an outage."""
         #: Until when the program can rely on the lock.
         self.end: float = 0.0
         self._router: Router = router
         self._path: str = path
         self._shared: bool = shared
+        self._held_id: types.FileId | None = held_id
         # The openings that may have the lock, the newest last. There are several after a lost answer.
         self._openings: list[Opening] = []
+        self._has_dropped_openings: bool = False
         self._must_move: bool = False
         # Interrupts only `acquire`, never a renewal.
         self._cancellation: Cancellation | None = cancellation
@@ -97,6 +111,7 @@ class LockLease:
                 if self._must_move:
                     # A waiter needs the file that has the path now. The former id may be gone, as after a drain.
                     self._move_to(self._open_by_path(timeout, self._openings[-1].connection), timeout)
+                    self._must_move = self._has_dropped_openings = False
                 token = self._lock(min(max(deadline - now(), 0), WAIT_MAX), timeout)
                 if now() + RENEWAL_INTERVAL < self.end:
                     self._cancellation = None
@@ -119,15 +134,55 @@ class LockLease:
             request = fs.KeepFilesRequest(open_files=[opening.address])
             kept = ask(opening.connection, "KeepFiles", request, ANSWER_TIMEOUT).files[0]
             if kept.has_lost_locks:
-                return False
-            if kept.lease_ms >= LEASE_MS_MIN:
+                self.end = 0.0
+                # A node says so after each long outage, but a new leader restarts all leases.
+                if self._held_id is None:
+                    return False
+            elif kept.lease_ms >= LEASE_MS_MIN:
                 self._must_move = False
                 opening.proof = kept.proof or opening.proof
                 self._extend(asked, kept.lease_ms)
                 return True
-        return self._move(ANSWER_TIMEOUT)
+        try:
+            return self._move(ANSWER_TIMEOUT)
+        except Error:
+            if self._held_id is not None:
+                self._keep_first_opening()
+            raise
 
-    def release(self) -> None:
+    def _keep_first_opening(self) -> None:
+        """A node that closes an abandoned opening also releases its lock."""
+        opening: Opening = self._openings[0]
+        with contextlib.suppress(Error):
+            ask(opening.connection, "KeepFiles", fs.KeepFilesRequest(open_files=[opening.address]), ANSWER_TIMEOUT)
+
+    def release(self, timeout: float) -> None:
+        """Returns when the cluster has confirmed that the lock is gone. Raises Error after about `timeout` seconds."""
+        deadline: float = now() + timeout
+        while True:
+            try:
+                if self._unlock():
+                    return
+                raise make_error("no node has confirmed the release", grpc.StatusCode.UNAVAILABLE)
+            except FileNotFoundError:
+                return
+            except Error as error:
+                if not (can_move(error) or error.reason == "FENCED") or now() >= deadline:
+                    error.may_be_done = True
+                    raise error._about(self._path) from None
+            time.sleep(RETRY_PAUSE)
+
+    def _unlock(self) -> bool:
+        """Returns whether the lock is certainly gone. Closing the file would not report a failed release."""
+        if self._must_move and not self._move(ANSWER_TIMEOUT):
+            return not self._has_dropped_openings
+        self._must_move = True
+        opening: Opening = self._openings[-1]
+        request: fs.LockFileRequest = fs.LockFileRequest(open_file=opening.address, kind="LOCK_KIND_NONE")
+        return not ask(opening.connection, "LockFile", request, ANSWER_TIMEOUT).were_lost
+
+    def close(self) -> None:
+        """Closes the file. A lock that remains ends with its lease."""
         while self._openings:
             self._openings.pop().close()
 
@@ -155,12 +210,15 @@ class LockLease:
         return self._move_to(self._open(request, timeout, avoided=former.connection), timeout)
 
     def _move_to(self, opening: Opening, timeout: float) -> bool:
-        holders = [former.holder for former in reversed(self._openings)]
+        # A delayed takeover passes the lock only to a newer opening, so this order cannot miss it.
+        holders = [former.holder for former in self._openings]
         # Never close an opening here: it may have the lock.
         self._openings.append(opening)
+        self._has_dropped_openings |= len(self._openings) > OPENING_COUNT_MAX
         del self._openings[1 : 1 - OPENING_COUNT_MAX]
         has_lock = any(self._take_over(holder, timeout) for holder in holders)
-        self._openings, self._must_move = [opening], False
+        self._openings, self._must_move = [opening], not has_lock
+        self._has_dropped_openings &= not has_lock
         return has_lock
 
     def _take_over(self, holder: bytes, timeout: float) -> bool:
@@ -173,6 +231,9 @@ class LockLease:
         return True
 
     def _open_by_path(self, timeout: float, avoided: Connection | None = None) -> Opening:
+        if self._held_id is not None:
+            known: fs.KnownFile = fs.KnownFile(file_id=self._held_id)
+            return self._open(fs.OpenFileRequest(writes=not self._shared, known=known), timeout, avoided)
         if self._shared:
             with contextlib.suppress(FileNotFoundError):
                 return self._open(fs.OpenFileRequest(), timeout, avoided)
@@ -195,48 +256,70 @@ class Lock:
     """A lock on a whole file, from `Domain.lock`. A thread renews it until it is released."""
 
     def __init__(
-        self, router: Router, path: str, shared: bool, wait: float, timeout: float, cancellation: Cancellation | None
+        self,
+        router: Router,
+        path: str,
+        shared: bool,
+        wait: float,
+        timeout: float,
+        cancellation: Cancellation | None,
+        held: fs.FileInfo | None = None,
     ) -> None:
+        """With `held`, locks that new held file, and removes it at the end, or if the lock is not granted."""
         self.path: str = path
-        self._lease: LockLease = LockLease(router, path, shared, cancellation)
+        self._held: fs.FileInfo | None = held
+        self._timeout: float = timeout
+        self._files: Any = FilesystemServiceStub(FollowingChannel(router, timeout))  # type: ignore[no-untyped-call]
+        self._lease: LockLease = LockLease(router, path, shared, cancellation, held.file_id if held else None)
         self._pid: int = os.getpid()
         self._has_ended: threading.Event = threading.Event()
         self._is_released: bool = False
+        self._is_stopped: bool = False
         self._renewer: threading.Thread = threading.Thread(target=self._renew, name="blocktree-lock", daemon=True)
         self._stopping: threading.RLock = threading.RLock()
         try:
             #: The fencing token, which is larger than that of every earlier lock in the same cluster.
             self.token: int = self._lease.acquire(wait, timeout)
             self._file_id: types.FileId = self._lease._openings[-1].file_id
+            # In a thread of its own, because a slow lookup must not delay a renewal.
+            threading.Thread(target=self._check_path, name="blocktree-lock-path", daemon=True).start()
             self._renewer.start()
         except BaseException:
-            self._lease.release()
+            self._has_ended.set()
+            self._remove_held(ANSWER_TIMEOUT)
+            self._lease.close()
             raise
 
     @property
     def is_held(self) -> bool:
-        """Whether the program can rely on the lock. Once false, it stays false. False in the child of a fork."""
-        if self._pid != os.getpid():
-            return False
-        if now() >= self._lease.end:
-            self._has_ended.set()
-        return not self._has_ended.is_set()
+        """Whether the program can rely on the lock. False in the child of a fork.
+
+        Once false, it stays false. Only the lock of a held file can become valid again, after an outage.
+        """
+        # In this order, an expired lock is marked as ended before the answer is False.
+        is_valid: bool = now() < self._lease.end
+        return not self._is_over() and is_valid
 
     def check(self) -> None:
-        """Raises an error with the reason FENCED unless the lock is held."""
+        """Raises `Fenced` unless the lock is held."""
         if not self.is_held:
             message = f"the lock on {self.path} is no longer held; another client may have it"
             raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "FENCED")
 
     def wait_for_loss(self, timeout: float | None = None) -> bool:
-        """Waits until the lock is lost or released. Returns False if it is still held after `timeout` seconds."""
-        deadline = math.inf if timeout is None else now() + timeout
-        while self.is_held and now() < deadline:
-            self._has_ended.wait(min(deadline, self._lease.end) - now())
-        return not self.is_held
+        """Waits until `is_held` is false. Returns False if the lock is still held after `timeout` seconds."""
+        return self._wait_until(lambda: not self.is_held, timeout)
+
+    def wait_for_end(self, timeout: float | None = None) -> bool:
+        """Waits as `wait_for_loss` does, but goes on during an outage that the lock of a held file may survive."""
+        return self._wait_until(self._is_over, timeout)
 
     def release(self) -> None:
-        """Releases the lock. Raises an error with the reason FENCED if it was lost. Does nothing in a forked child."""
+        """Releases the lock, and removes a held file. Does nothing in a forked child.
+
+        Raises `Fenced` if the lock was lost, and `Unavailable` if no node confirms the release in time. The lock then
+        ends with its lease.
+        """
         if self._pid != os.getpid():
             return
         with self._stopping:
@@ -245,6 +328,7 @@ class Lock:
             self._is_released = True
             try:
                 self.check()
+                self._end(self._timeout)
             finally:
                 self._stop()
 
@@ -267,19 +351,69 @@ class Lock:
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         await Job(lambda: self.__exit__(kind)).result()
 
+    def _is_over(self) -> bool:
+        if self._pid != os.getpid():
+            return True
+        if self._held is None and now() >= self._lease.end:
+            self._has_ended.set()
+        return self._has_ended.is_set()
+
+    def _wait_until(self, condition: Callable[[], bool], timeout: float | None) -> bool:
+        deadline: float = math.inf if timeout is None else now() + timeout
+        while not (is_met := condition()) and (moment := now()) < deadline:
+            valid: float = self._lease.end - moment
+            self._has_ended.wait(min(deadline - moment, RENEWAL_INTERVAL, valid if valid > 0 else RETRY_PAUSE))
+        return is_met
+
     def _stop(self) -> None:
+        """Releases the lock if that is possible soon, and raises no error."""
         if self._pid == os.getpid():
-            with self._stopping:
-                self._has_ended.set()
-                self._renewer.join()
-                self._lease.release()
+            with contextlib.suppress(Error):
+                self._end(ANSWER_TIMEOUT)
+
+    def _end(self, timeout: float) -> None:
+        with self._stopping:
+            if self._is_stopped:
+                return
+            self._is_stopped = True
+            self._has_ended.set()
+            self._renewer.join()
+            deadline: float = now() + timeout
+            with contextlib.closing(self._lease):
+                if not self._remove_held(timeout):
+                    self._lease.release(deadline - now())
+
+    def _remove_held(self, timeout: float) -> bool:
+        """Returns whether it has removed a held file. After a failure, the cluster's leader removes the file."""
+        if self._held is None:
+            return False
+        expected: fs.RemovedFile = fs.RemovedFile(file_id=self._held.file_id, version=self._held.version)
+        request = fs.RemoveRequest(path=self.path, kind=fs.REMOVE_KIND_UNCHANGED, expected=expected, permanent=True)
+        try:
+            self._files.Remove(request, timeout=timeout)
+        except Error:
+            return False
+        return True
 
     def _renew(self) -> None:
         pause = RENEWAL_INTERVAL
-        while not self._has_ended.wait(pause) and self.is_held:
+        while not self._has_ended.wait(pause) and not self._is_over():
             try:
                 may_be_held, pause = self._lease.renew(), RENEWAL_INTERVAL
             except Error as error:
                 may_be_held, pause = can_move(error), RETRY_PAUSE
             if not may_be_held:
+                self._has_ended.set()
+
+    def _check_path(self) -> None:
+        """Withdraws the lock when its path leads to another file, which a second client could lock."""
+        while not self._has_ended.wait(PATH_CHECK_INTERVAL):
+            try:
+                is_gone: bool = (
+                    self._files.Stat(fs.StatRequest(path=self.path, follow=True)).info.file_id != self._file_id
+                )
+            except Error as error:
+                # A missing file has no second holder. But a held file's lock promises that the file exists.
+                is_gone = self._held is not None and error.reason == "NOT_FOUND"
+            if is_gone:
                 self._has_ended.set()

@@ -3,6 +3,10 @@
 
 from __future__ import annotations
 
+import os
+
+Path = str | os.PathLike[str]
+
 
 def parent(path: str) -> str:
     return path.rpartition("/")[0] or "/"

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import enum
 import functools
+import posixpath
 from collections.abc import Iterable, Iterator
 from typing import Any
 from urllib.parse import unquote, urlsplit
@@ -27,6 +28,8 @@ OPERATIONAL_SERVICES: set[str] = {
 }
 DISCOVERY: str = "/blocktree.v1.DiscoveryService/"
 PATH_FIELDS: set[str] = {"existing", "from", "path", "scope", "source", "to"}
+# The paths of these requests are relative to their field `directory`.
+BASED_REQUESTS: set[str] = {"blocktree.v1.ReadFilesRequest", "blocktree.v1.TransactRequest"}
 # These hold NODE@NUMBER.
 ADDRESS_FIELDS: set[str] = {"actor", "actors", "open_file", "open_files"}
 
@@ -56,6 +59,9 @@ def paths_in(message: Any) -> Iterator[str]:
     if not hasattr(message, "DESCRIPTOR"):
         yield "/"  # Serialized bytes can name any path.
         return
+    if message.DESCRIPTOR.full_name in BASED_REQUESTS:
+        yield from (posixpath.normpath(posixpath.join(message.directory, path)) for path in _relative_paths(message))
+        return
     if message.DESCRIPTOR.full_name == "blocktree.v1.AddCredentialRequest" and not message.renews_caller:
         yield "/" if message.root_signature else _claimed_path(message.credential)
     for field in _fields_with_paths(message.DESCRIPTOR):
@@ -66,6 +72,13 @@ def paths_in(message: Any) -> Iterator[str]:
         elif not field.has_presence or message.HasField(field.name):
             for inner in [value] if field.has_presence else value:
                 yield from paths_in(inner)
+
+
+def _relative_paths(request: Any) -> Iterator[str]:
+    yield "."
+    yield from getattr(request, "paths", ())
+    yield from (check.path for check in getattr(request, "checks", ()))
+    yield from (path for step in getattr(request, "steps", ()) for path in (step.path, step.rename_to))
 
 
 @functools.lru_cache(maxsize=1024)

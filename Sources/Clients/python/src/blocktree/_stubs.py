@@ -15,6 +15,7 @@ from ._connection import Connection, Method
 from ._errors import Error, UncheckedCall, from_call
 from ._exposed import ServiceName, has_not_begun
 from ._paths import common_parent
+from ._privacy import BASED_REQUESTS
 from ._router import Router
 from .v1.types_pb2 import OperationId
 
@@ -43,6 +44,8 @@ class Shape(NamedTuple):
     def of(cls, request: Any) -> Shape:
         fields = request.DESCRIPTOR.fields_by_name
         pairs = [("from", "to"), ("existing", "path"), ("path",)]
+        if request.DESCRIPTOR.full_name in BASED_REQUESTS:
+            pairs = [("directory",)]
         paths = next((names for names in pairs if all(name in fields for name in names)), ())
         return cls(paths, "operation" in fields and fields["operation"].message_type is OperationId.DESCRIPTOR)
 

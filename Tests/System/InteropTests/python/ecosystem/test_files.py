@@ -110,3 +110,15 @@ def test_a_token_tells_contents_with_one_id_and_version_apart(domain, path):
 
 def test_modes_of_fsspec_have_the_type(bt, folder, path):
     assert [stat.S_IFMT(bt.info(name)["mode"]) for name in (folder, path)] == [stat.S_IFDIR, stat.S_IFREG]
+
+
+@pytest.mark.parametrize("condition", [lambda info: info, lambda info: info.content_token], ids=["info", "token"])
+def test_only_an_unchanged_file_is_removed(domain, path, condition):
+    former = domain.stat(path)
+    domain.append(path, b"!")
+    with pytest.raises(blocktree.FileChanged):
+        domain.remove(path, if_unchanged=condition(former))
+    with pytest.raises(ValueError, match="if_unchanged"):
+        domain.remove(path, if_unchanged=condition(type(former)()))
+    domain.remove(path, if_unchanged=condition(domain.stat(path)))
+    assert not domain.exists(path)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Each change through fsspec keeps the old content, unless the filesystem is permanent. Temporary files never stay."""
+"""Each change keeps the old content for a restore, unless it is permanent. fsspec's temporary files never stay."""
 
 import blocktree
 import fsspec
@@ -81,3 +81,15 @@ def test_a_refused_move_leaves_no_copy(bt, folder, trash, other_cluster):
     with pytest.raises(blocktree.NotEmpty):
         bt.mv(f"{folder}/d/sub", folder)
     assert trash() == 0
+
+
+def test_a_single_item_is_restored(domain, folder, path, trash):
+    domain.write(path, b"new")
+    domain.remove(path)
+    items = {item.trash.kind: item for item in domain.list_trash(folder)}
+    domain.restore(folder, items[fs.TRASH_ITEM_KIND_REMOVED])
+    (version,) = domain.list_trash(folder)
+    with pytest.raises(blocktree.AlreadyExists):
+        domain.restore(folder, version)
+    domain.restore(folder, version, to=f"{path}-old")
+    assert (domain.read(path), domain.read(f"{path}-old"), trash()) == (b"new", b"former", 0)
