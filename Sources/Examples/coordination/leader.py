@@ -5,7 +5,6 @@ import contextlib
 import sys
 import threading
 import time
-from collections.abc import Iterator
 
 import grpc
 from blocktree.v1.lock_pb2 import HoldLockRequest
@@ -14,15 +13,6 @@ from blocktree.v1.lock_pb2_grpc import LockServiceStub
 
 def now() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
-
-
-@contextlib.contextmanager
-def ignoring(*codes: grpc.StatusCode) -> Iterator[None]:
-    try:
-        yield
-    except grpc.RpcError as error:
-        if error.code() not in codes:
-            raise
 
 
 class Lock:

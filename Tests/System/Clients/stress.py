@@ -1,26 +1,27 @@
 # SPDX-License-Identifier: Apache-2.0
-"""stress.py PROGRAMS short|long [PATTERN]: checks the local endpoint with silent nodes, waiting calls and locks.
+"""stress.py PROGRAMS short|long [PATTERN]: checks the local endpoint under stress, and the examples of coordination.
 
 The long variant drops packets, so it moves into a network namespace of its own, which needs root.
 """
 
 import contextlib
-import itertools
 import json
 import os
 import queue
+import random
 import re
 import signal
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import blocktree
 import grpc
 from blocktree.v1 import filesystem_pb2 as fs
 from blocktree.v1 import message_pb2 as messages
@@ -36,7 +37,9 @@ EXAMPLES = ROOT / "Sources/Examples/coordination"
 IS_LONG = sys.argv[2] != "short"
 
 sys.path.append(str(EXAMPLES))
-from fence import DeposedError, Fence  # noqa: E402
+import bank  # noqa: E402
+import config  # noqa: E402
+import registry  # noqa: E402
 from leader import Lock, now  # noqa: E402
 
 
@@ -53,6 +56,14 @@ class Programs(contextlib.ExitStack):
         program = self.enter_context(subprocess.Popen([sys.executable, *words], stdout=subprocess.PIPE, text=True))
         self.callback(program.kill)
         return program
+
+    def example(self, module: str, call: str, profile: str = "./me") -> Any:
+        """Runs a function of an example in a program of its own, which prints "fenced" if it is deposed."""
+        start = f"import os, blocktree, {module}; domain = blocktree.connect({profile!r}, timeout={HANG_SECONDS})"
+        return self.python("-c", f"{start}\ntry: {module}.{call}\nexcept blocktree.Fenced: print('fenced')")
+
+    def library(self) -> blocktree.Domain:
+        return self.enter_context(blocktree.connect(timeout=HANG_SECONDS))
 
 
 @contextlib.contextmanager
@@ -267,62 +278,6 @@ def own_release(domain: ReplicatedDomain, programs: Programs) -> None:
     expect(len(refusals) < 10, f"{refusals}")
 
 
-def fencing(domain: ReplicatedDomain, programs: Programs) -> None:
-    channel = programs.endpoint()[1]
-    domain.btrpc("mkdir", "/fenced")
-    expect_equal(programs.python(EXAMPLES / "fence.py", "unix:api", "/fenced", "first").wait(), 0)
-    domain.btrpc("put", "-", "/fenced/staging/.DS_Store")
-    with contextlib.closing(Lock(channel, "/fenced/lock")) as first:
-        deposed = Fence(channel, "/fenced/staging", first.token)
-    # The holder has staged a file, and is paused before the rename.
-    domain.btrpc("put", "-", f"/fenced/staging/{first.token}/late")
-
-    def write_until_refused() -> None:
-        for number in itertools.count():
-            try:
-                deposed.replace("/fenced/state", str(number).encode())
-            except grpc.RpcError as error:
-                if error.code() == grpc.StatusCode.NOT_FOUND:
-                    return
-
-    writer = threading.Thread(target=write_until_refused, daemon=True)
-    writer.start()
-    eventually("the first holder writes", lambda: domain.btrpc("cat", "/fenced/state").isdigit())
-    domain.kill_leader()
-    with contextlib.closing(Lock(channel, "/fenced/lock")) as second:
-        fence = Fence(channel, "/fenced/staging", second.token)
-        state = domain.btrpc("cat", "/fenced/state")
-        eventually("the deposed writer is refused", lambda: not writer.is_alive())
-        with contextlib.suppress(DeposedError):
-            Fence(channel, "/fenced/staging", first.token - 1)
-            expect(False, "an earlier holder has created its fence late")
-        expect_equal(domain.btrpc("cat", "/fenced/state"), state)
-        fence.replace("/fenced/state", b"second")
-    expect_equal(domain.btrpc("cat", "/fenced/state"), b"second")
-    expect_equal(domain.query("trash", "list", "/fenced/staging"), [])
-    domain.repair()
-
-
-def job_failures(domain: ReplicatedDomain, programs: Programs) -> None:
-    programs.endpoint()
-    domain.btrpc("user", "add", "/bob", "--create-profile", "./bob")
-    programs.enter_context(running("btrpc", "--profile", "./bob", "connect", "--grace", 0, "unix:bob-api"))
-    domain.btrpc("mkdir", "-m", "0777", "/jobs")
-    dying = programs.python(EXAMPLES / "jobs.py", "unix:api", "/jobs", "sh", "-c", "kill -9 $PPID")
-    eventually("the queue exists", lambda: domain.btrpc("ls", "/jobs/workers"))
-    domain.btrpc("put", "-", "/jobs/ready/abandoned", data=b"good 1\n")
-    dying.wait()
-    domain.btrpc("put", "-", "/jobs/ready/bad", data=b"bad\n")
-    domain.btrpc("mkdir", "/jobs/ready/directory")
-    domain.btrpc("put", "-", f"/jobs/ready/{'é' * 120}", data=b"too long\n")
-    domain.btrpc("put", "-", "/jobs/ready/.unfinished", data=b"good 2\n")
-    worker = programs.python(EXAMPLES / "jobs.py", "unix:bob-api", "/jobs", "grep", "good")
-    expect_equal(worker.stdout.readline(), "good 1\n")
-    eventually("the failed jobs are set aside", lambda: len(domain.btrpc("ls", "/jobs/failed").split()) == 3)
-    domain.btrpc("mv", "/jobs/ready/.unfinished", "/jobs/ready/finished")
-    expect_equal(worker.stdout.readline(), "good 2\n")
-
-
 def drained_lock(domain: ReplicatedDomain, programs: Programs) -> None:
     channel = site_endpoint(domain, programs)
     programs.enter_context(contextlib.closing(Lock(channel, "/site/lock")))
@@ -334,7 +289,13 @@ def drained_lock(domain: ReplicatedDomain, programs: Programs) -> None:
     expect("fencing tokens" in drain.stderr and "fencing" not in drain.stdout, f"{drain}")
 
 
-def examples(domain: ReplicatedDomain, programs: Programs) -> None:
+def guide_has_examples(domain: ReplicatedDomain, programs: Programs) -> None:
+    sources = "".join(file.read_text() for file in EXAMPLES.glob("*.py"))
+    blocks = re.findall(r"```python\n([^#].*?)```", (ROOT / "docs/coordination.md").read_text(), re.DOTALL)
+    expect_equal([block in sources for block in blocks], [True] * 4)
+
+
+def leader_example(domain: ReplicatedDomain, programs: Programs) -> None:
     programs.endpoint()
     first = programs.python(EXAMPLES / "leader.py", "unix:api", "/leader")
     token = int(first.stdout.readline().split()[-1])
@@ -342,23 +303,111 @@ def examples(domain: ReplicatedDomain, programs: Programs) -> None:
     first.kill()
     expect(int(second.stdout.readline().split()[-1]) > token, "the token has not grown")
 
-    domain.btrpc("mkdir", "-p", "/queue/ready", "/release")
-    for name in "abc":
-        domain.btrpc("put", "-", f"/queue/ready/{name}.job", data=f"{name}\n".encode())
-    programs.python(EXAMPLES / "jobs.py", "unix:api", "/queue", "sh", "-c", "kill -9 $PPID").wait()
-    expect_equal(len(domain.btrpc("ls", "/queue/claimed").split()), 1)
-    worker = programs.python(EXAMPLES / "jobs.py", "unix:api", "/queue", "cat")
-    expect_equal(sorted(worker.stdout.readline() for _ in range(3)), ["a\n", "b\n", "c\n"])
-    eventually("the jobs are acknowledged", lambda: not domain.btrpc("ls", "/queue/claimed"))
-    for directory in ("claimed", "workers"):
-        expect_equal(domain.query("trash", "list", f"/queue/{directory}"), [])
 
-    for name in "abcdef":
-        Path(name).write_text(name)
-    publishers = [programs.python(EXAMPLES / "publish.py", "unix:api", "/release", *two) for two in ("ab", "cd", "ef")]
-    expect_equal([publisher.wait() for publisher in publishers], [0, 0, 0])
-    manifest = json.loads(domain.btrpc("cat", "/release/manifest.json"))
-    expect_equal(domain.btrpc("cat", *(manifest[name] for name in "abcdef")), b"abcdef")
+def bank_example(domain: ReplicatedDomain, programs: Programs) -> None:
+    """Transfers and audits run while the leader is killed. Each acknowledged transfer is made once."""
+    library = programs.library()
+    library.make_directory("/bank")
+    expected = dict.fromkeys("abcde", 100)
+    for name, amount in expected.items():
+        bank.open_account(library, name, amount)
+    expect(not bank.transfer(library, "a", "b", 101), "an account was overdrawn")
+    transfers: list[tuple[str, str, int]] = []
+    stop: list[bool] = []
+
+    def keep_transferring(seed: int) -> None:
+        choices = random.Random(seed)
+        while not stop:
+            source, target = choices.sample(sorted(expected), 2)
+            if bank.transfer(library, source, target, amount := choices.randint(1, 30)):
+                transfers.append((source, target, amount))
+
+    def audit_during_transfers() -> None:
+        count = len(transfers) + 20
+        while len(transfers) < count and not any(client.done() for client in clients):
+            expect_equal(sum(bank.balances(library).values()), 500)
+
+    with ThreadPoolExecutor(3) as pool, contextlib.ExitStack() as cleanup:
+        cleanup.callback(stop.append, True)
+        clients = [pool.submit(keep_transferring, seed) for seed in range(3)]
+        audit_during_transfers()
+        with library.lock("/bank.lock"):
+            domain.kill_leader()
+        library.lock("/bank.lock", timeout=0).release()
+        audit_during_transfers()
+    for client in clients:
+        client.result()
+    for source, target, amount in transfers:
+        expected[source] -= amount
+        expected[target] += amount
+    expect_equal(bank.balances(library), expected)
+    expect_equal(list(library.list_trash("/bank")), [])
+    domain.repair()
+
+
+def config_example(domain: ReplicatedDomain, programs: Programs) -> None:
+    library = programs.library()
+    library.make_directory("/config")
+    releases = [dict.fromkeys("abcde", b"%d" % number) for number in range(10)]
+    loads = programs.enter_context(contextlib.closing(config.follow(library)))
+    expect_equal(next(loads), {})
+    with ThreadPoolExecutor(1) as pool:
+        published = pool.map(lambda files: config.release(library, files), releases)
+        while (loaded := next(loads)) != releases[-1]:
+            expect(loaded in [{}, *releases], f"a part of a release was loaded: {loaded}")
+        list(published)
+
+
+def jobs_example(domain: ReplicatedDomain, programs: Programs) -> None:
+    """A scheduler is deposed, and a worker dies in a job. Another user's worker finishes all jobs."""
+    library = programs.library()
+    domain.btrpc("user", "add", "/bob", "--create-profile", "./bob")
+    for directory in (directories := ["/queue", "/queue/ready", "/queue/claimed", "/queue/done"]):
+        library.make_directory(directory, mode=0o777)
+    library.write("/queue/cursor", b"0")
+    add_jobs = "schedule(domain, lambda: int(domain.read('/queue/cursor')) < {} or os.kill(os.getpid(), {:d}))"
+    deposed = programs.example("jobs", add_jobs.format(2, signal.SIGSTOP))
+    os.waitid(os.P_PID, deposed.pid, os.WSTOPPED)
+    programs.example("jobs", "work(domain, lambda job: os._exit(0))").wait()
+    expect_equal(len(list(library.list("/queue/claimed"))), 1)
+    # The next scheduler waits until the paused one's file has gone.
+    programs.example("jobs", add_jobs.format(4, signal.SIGKILL)).wait()
+    deposed.send_signal(signal.SIGCONT)
+    expect_equal((deposed.communicate(timeout=HANG_SECONDS)[0], library.read("/queue/cursor")), ("fenced\n", b"4"))
+    programs.example("jobs", "work(domain, bytes.upper)", "./bob")
+    eventually("all jobs are done", lambda: not list(library.list("/queue/ready")))
+    results = {name: file.data for name, file in library.read_files("/queue/done").items()}
+    expect_equal(results, {str(number): b"JOB %d" % number for number in range(4)})
+    expect_equal([item for directory in directories for item in library.list_trash(directory)], [])
+
+
+def registry_example(domain: ReplicatedDomain, programs: Programs) -> None:
+    """An entry ends with its program. A living program's entry survives an outage that is longer than its lease."""
+    library = programs.library()
+    library.make_directory("/services")
+    members = programs.enter_context(contextlib.closing(registry.members(library)))
+
+    def wait_for(expected: dict[str, str]) -> None:
+        while next(members) != expected:
+            pass
+
+    program = programs.example("registry", "register(domain, 'a', 'host:1')")
+    wait_for({"a": "host:1"})
+    library.remove("/services/a")
+    eventually("the program registers again", lambda: library.exists("/services/a"))
+    with library.lock("/services/b", content=b"host:2") as entry:
+        program.kill()
+        for member in domain.MEMBERS[:2]:
+            domain.kill(member)
+        expect(entry.wait_for_loss(HANG_SECONDS), "the holder promises time without a quorum")
+        expect(not entry.wait_for_end(3), "the holder has given up")
+        domain.repair()
+        eventually("the holder resumes", lambda: entry.is_held)
+        with library.transaction("/services") as transaction:
+            transaction.require_lock(entry)
+            transaction.make_directory("fenced")
+        wait_for({"b": "host:2"})
+    wait_for({})
 
 
 def errors_in_json(domain: ReplicatedDomain, programs: Programs) -> None:
@@ -377,8 +426,9 @@ def errors_in_json(domain: ReplicatedDomain, programs: Programs) -> None:
 
 
 CHECKS = (
-    *(errors_in_json, examples, job_failures, lock_warning, lock_promises, replaced_lock_file, own_release),
-    *(waiting_calls, silent_node, contended_lock, fencing, drained_lock),
+    *(errors_in_json, guide_has_examples, leader_example, config_example, jobs_example, registry_example),
+    *(bank_example, lock_warning, lock_promises, replaced_lock_file, own_release),
+    *(waiting_calls, silent_node, contended_lock, drained_lock),
 )
 
 
