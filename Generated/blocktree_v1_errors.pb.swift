@@ -115,7 +115,8 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// path) and "addresses" (HOST:PORT, separated by commas). FilesystemService says which of its calls need the leader.
   case notLeader // = 24
 
-  /// FAILED_PRECONDITION: a lock was lost, because its lease has expired. Metadata: "current", the newest fencing token.
+  /// FAILED_PRECONDITION: a lock was lost, for example because its lease has expired. Metadata: "current", the newest
+  /// fencing token; "file", the id of the locked file, if a commit was refused.
   case fenced // = 25
 
   /// FAILED_PRECONDITION: a newer release wrote the file. Metadata: "file", "format", and "limit", the newest format

@@ -1068,9 +1068,10 @@ extension Blocktree_V1_FilesystemService {
         /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
         /// > file may read and write it regardless of its mode.
         /// > 
-        /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
-        /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
-        /// > file. A file without a name is deleted when no opening is left.
+        /// > The node closes the file, and releases its locks, when the lease has expired. It also closes the file when the
+        /// > owner has ended, when the caller's credential was removed, or when the file has locks and the caller has lost all
+        /// > permissions for it. The locks then stay for up to ten more seconds, because the caller may still rely on them. A
+        /// > file without a name is deleted when no opening is left.
         /// > 
         /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
         /// > 
@@ -2078,9 +2079,10 @@ extension Blocktree_V1_FilesystemService {
         /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
         /// > file may read and write it regardless of its mode.
         /// > 
-        /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
-        /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
-        /// > file. A file without a name is deleted when no opening is left.
+        /// > The node closes the file, and releases its locks, when the lease has expired. It also closes the file when the
+        /// > owner has ended, when the caller's credential was removed, or when the file has locks and the caller has lost all
+        /// > permissions for it. The locks then stay for up to ten more seconds, because the caller may still rely on them. A
+        /// > file without a name is deleted when no opening is left.
         /// > 
         /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
         /// > 
@@ -3090,9 +3092,10 @@ extension Blocktree_V1_FilesystemService {
         /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
         /// > file may read and write it regardless of its mode.
         /// > 
-        /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
-        /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
-        /// > file. A file without a name is deleted when no opening is left.
+        /// > The node closes the file, and releases its locks, when the lease has expired. It also closes the file when the
+        /// > owner has ended, when the caller's credential was removed, or when the file has locks and the caller has lost all
+        /// > permissions for it. The locks then stay for up to ten more seconds, because the caller may still rely on them. A
+        /// > file without a name is deleted when no opening is left.
         /// > 
         /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
         /// > 
@@ -5595,9 +5598,10 @@ extension Blocktree_V1_FilesystemService {
         /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
         /// > file may read and write it regardless of its mode.
         /// > 
-        /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
-        /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
-        /// > file. A file without a name is deleted when no opening is left.
+        /// > The node closes the file, and releases its locks, when the lease has expired. It also closes the file when the
+        /// > owner has ended, when the caller's credential was removed, or when the file has locks and the caller has lost all
+        /// > permissions for it. The locks then stay for up to ten more seconds, because the caller may still rely on them. A
+        /// > file without a name is deleted when no opening is left.
         /// > 
         /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
         /// > 
@@ -6992,9 +6996,10 @@ extension Blocktree_V1_FilesystemService {
         /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
         /// > file may read and write it regardless of its mode.
         /// > 
-        /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
-        /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
-        /// > file. A file without a name is deleted when no opening is left.
+        /// > The node closes the file, and releases its locks, when the lease has expired. It also closes the file when the
+        /// > owner has ended, when the caller's credential was removed, or when the file has locks and the caller has lost all
+        /// > permissions for it. The locks then stay for up to ten more seconds, because the caller may still rely on them. A
+        /// > file without a name is deleted when no opening is left.
         /// > 
         /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
         /// > 
@@ -8515,9 +8520,10 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
     /// > file may read and write it regardless of its mode.
     /// > 
-    /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
-    /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
-    /// > file. A file without a name is deleted when no opening is left.
+    /// > The node closes the file, and releases its locks, when the lease has expired. It also closes the file when the
+    /// > owner has ended, when the caller's credential was removed, or when the file has locks and the caller has lost all
+    /// > permissions for it. The locks then stay for up to ten more seconds, because the caller may still rely on them. A
+    /// > file without a name is deleted when no opening is left.
     /// > 
     /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
     /// > 
@@ -9992,9 +9998,10 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
     /// > file may read and write it regardless of its mode.
     /// > 
-    /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
-    /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
-    /// > file. A file without a name is deleted when no opening is left.
+    /// > The node closes the file, and releases its locks, when the lease has expired. It also closes the file when the
+    /// > owner has ended, when the caller's credential was removed, or when the file has locks and the caller has lost all
+    /// > permissions for it. The locks then stay for up to ten more seconds, because the caller may still rely on them. A
+    /// > file without a name is deleted when no opening is left.
     /// > 
     /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
     /// > 

@@ -3129,7 +3129,8 @@ public nonisolated struct Blocktree_V1_LockFileResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The fencing token: larger than that of every earlier lock in the same cluster. 0 after unlocking.
+  /// The fencing token of this opening's locks, as in HoldLockResponse; 0 after unlocking. A request that adds or
+  /// strengthens a lock gets a larger token, which replaces the old one. A retry, downgrade or takeover keeps it.
   public var token: UInt64 = 0
 
   /// As in KeptFile.

@@ -80,10 +80,9 @@ public nonisolated struct Blocktree_V1_HoldLockResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The fencing token: the same throughout the call, and larger than that of each earlier holder in the same cluster.
-  /// It can be smaller after the file's directory is delegated or drained. Other systems can use it to refuse a previous
-  /// holder's late requests. Blocktree does not check it: a write by path succeeds even after its caller has lost the
-  /// lock, also with `WriteHeader.replaced_token`. The manual's page on locks shows how to fence such writes.
+  /// The fencing token: the same throughout the call, and larger than that of each earlier holder. Other systems can use
+  /// it to refuse a previous holder's late requests. To fence changes of files, pass it to Transact as
+  /// `Check.lock_token`: other writes by path succeed even after their caller has lost the lock.
   public var token: UInt64 = 0
 
   /// How long the lock is valid from the moment this response was sent, in milliseconds. 0 means: stop now.

@@ -557,7 +557,7 @@ public nonisolated struct Blocktree_V1_HeldLock: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The locked file.
+  /// The locked file, in the generation of the commit.
   public var fileID: Blocktree_V1_FileId {
     get {_fileID ?? Blocktree_V1_FileId()}
     set {_fileID = newValue}
@@ -567,7 +567,8 @@ public nonisolated struct Blocktree_V1_HeldLock: Sendable {
   /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
   public mutating func clearFileID() {self._fileID = nil}
 
-  /// The holder of the lock, as in ChangeLockRequest. Empty for any holder of an exclusive lock with this token.
+  /// The holder of the lock, as in ChangeLockRequest. A filesystem service may leave it empty, for any holder of an
+  /// exclusive lock with this token.
   public var holder: Data = Data()
 
   /// The last token that ChangeLock has returned for this holder and file.
@@ -633,8 +634,7 @@ public nonisolated struct Blocktree_V1_ChangeLockResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The fencing token: larger than that of every earlier lock in the cluster. 0 if the holder has no more locks on the
-  /// file.
+  /// The holder's fencing token, as in LockFileResponse. 0 if the holder has no more locks on the file.
   public var token: UInt64 = 0
 
   /// How long the holder keeps all of its locks without KeepLocks, in milliseconds from when the request was sent.
@@ -1228,6 +1228,9 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusRequest: Sendable {
   /// With `quotas_of`: the path of an owner whose quota to return, too. Empty for none.
   public var quotaOwner: String = String()
 
+  /// Whether to return `last_lock_token`. Only the leader answers then.
+  public var withLastLockToken: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1356,6 +1359,17 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
   public var hasQuotas: Bool {_storage._quotas != nil}
   /// Clears the value of `quotas`. Subsequent reads from it will return its default value.
   public mutating func clearQuotas() {_uniqueStorage()._quotas = nil}
+
+  /// With `with_last_lock_token`: at least the largest fencing token that the cluster has given. A new site, and the
+  /// parent of a drained site, continue above it.
+  public var lastLockToken: UInt64 {
+    get {_storage._lastLockToken ?? 0}
+    set {_uniqueStorage()._lastLockToken = newValue}
+  }
+  /// Returns true if `lastLockToken` has been explicitly set.
+  public var hasLastLockToken: Bool {_storage._lastLockToken != nil}
+  /// Clears the value of `lastLockToken`. Subsequent reads from it will return its default value.
+  public mutating func clearLastLockToken() {_uniqueStorage()._lastLockToken = nil}
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -3348,7 +3362,7 @@ nonisolated extension Blocktree_V1_Failure: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}with_limits\0\u{3}with_top_level\0\u{3}space_below\0\u{3}space_owners\0\u{3}quotas_of\0\u{3}quota_owner\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}with_limits\0\u{3}with_top_level\0\u{3}space_below\0\u{3}space_owners\0\u{3}quotas_of\0\u{3}quota_owner\0\u{3}with_last_lock_token\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3362,6 +3376,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
       case 4: try { try decoder.decodeRepeatedStringField(value: &self.spaceOwners) }()
       case 5: try { try decoder.decodeSingularMessageField(value: &self._quotasOf) }()
       case 6: try { try decoder.decodeSingularStringField(value: &self.quotaOwner) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.withLastLockToken) }()
       default: break
       }
     }
@@ -3390,6 +3405,9 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
     if !self.quotaOwner.isEmpty {
       try visitor.visitSingularStringField(value: self.quotaOwner, fieldNumber: 6)
     }
+    if self.withLastLockToken != false {
+      try visitor.visitSingularBoolField(value: self.withLastLockToken, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -3400,6 +3418,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
     if lhs.spaceOwners != rhs.spaceOwners {return false}
     if lhs._quotasOf != rhs._quotasOf {return false}
     if lhs.quotaOwner != rhs.quotaOwner {return false}
+    if lhs.withLastLockToken != rhs.withLastLockToken {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3407,7 +3426,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
 
 nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{2}\u{2}limits\0\u{2}\u{3}incarnation\0\u{3}applied_term\0\u{3}top_level\0\u{1}space\0\u{1}quotas\0\u{b}format_level\0\u{b}lists_limits\0\u{b}allows_sharing\0\u{c}\u{c}\u{1}\u{c}\u{e}\u{1}\u{c}\u{f}\u{1}")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{2}\u{2}limits\0\u{2}\u{3}incarnation\0\u{3}applied_term\0\u{3}top_level\0\u{1}space\0\u{1}quotas\0\u{3}last_lock_token\0\u{b}format_level\0\u{b}lists_limits\0\u{b}allows_sharing\0\u{c}\u{c}\u{1}\u{c}\u{e}\u{1}\u{c}\u{f}\u{1}")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -3427,6 +3446,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
     var _topLevel: [UInt64] = []
     var _space: Blocktree_V1_SectorServiceStatusResponse.Space? = nil
     var _quotas: Blocktree_V1_SectorServiceStatusResponse.Quotas? = nil
+    var _lastLockToken: UInt64? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3454,6 +3474,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       _topLevel = source._topLevel
       _space = source._space
       _quotas = source._quotas
+      _lastLockToken = source._lastLockToken
     }
   }
 
@@ -3489,6 +3510,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         case 18: try { try decoder.decodeRepeatedUInt64Field(value: &_storage._topLevel) }()
         case 19: try { try decoder.decodeSingularMessageField(value: &_storage._space) }()
         case 20: try { try decoder.decodeSingularMessageField(value: &_storage._quotas) }()
+        case 21: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastLockToken) }()
         default: break
         }
       }
@@ -3552,6 +3574,9 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       try { if let v = _storage._quotas {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
       } }()
+      try { if let v = _storage._lastLockToken {
+        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 21)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3578,6 +3603,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         if _storage._topLevel != rhs_storage._topLevel {return false}
         if _storage._space != rhs_storage._space {return false}
         if _storage._quotas != rhs_storage._quotas {return false}
+        if _storage._lastLockToken != rhs_storage._lastLockToken {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -302,7 +302,7 @@ private struct SectorFeatureState: SectorHooks {
   func refusal(of commit: Commit, removing files: [FileID], in log: ClusterLog) -> SectorError? {
     for lock in commit.requiredLocks {
       let newest = self.locks.whileLocked { $0.newestTokenIfLost(lock, at: log.monotonicNow()) }
-      if let newest { return .fenced(current: newest) }
+      if let newest { return .fenced(current: newest, file: lock.fileID) }
     }
     guard commit.failsOnOpenRemovals, !files.isEmpty else { return nil }
     let now = log.monotonicNow()

@@ -561,6 +561,7 @@ struct VolumesTests {
       .dataLoss(FileID(generation: 3, inode: 4), place: .record),
       .dataLoss(FileID(generation: 3, inode: 4), place: .block(level: 0, index: 9)),
       .dataLoss(nil, place: .store("log")), .noSpace, .busy, .operationTooOld, .sessionUnknown, .fenced(current: 8),
+      .fenced(current: 8, file: .rootDirectory),
       .operationReused,
       .lastProcess, .onlyRelay(.root), .generationUnknown(9), .limitReached("links", limit: 1_000),
       .inUse([FileID(generation: 3, inode: 4), FileID(generation: 3, inode: 5)]),

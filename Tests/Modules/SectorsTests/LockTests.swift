@@ -125,7 +125,9 @@ struct LockTests {
       term += gap
       try await test.reopen(orderly: true) { store in
         if number == 0 {
-          _ = try await store.commit(Change(term: term))
+          var change = Change(term: term)
+          change.facts = [Change.Fact(key: FencingTokens.factKey, value: [])]
+          _ = try await store.commit(change)
           return
         }
         var former = FormerCredentials()
@@ -240,7 +242,7 @@ struct LockTests {
     // The answer may be lost, so the request is repeated.
     for _ in 0..<2 {
       let answer = try await takeOver(one, by: next, of: self.ann)
-      #expect(answer.token > token)
+      #expect(answer.token == token)
     }
     #expect(try await test.group.locks.renewLocksReturningLost(of: [one, next]) == [one])
     try await test.reopen(orderly: false)
@@ -294,12 +296,97 @@ struct LockTests {
     await #expect(throws: SectorError.self) { try await test.apply(late, by: ann) }
     // Another holder has the lock.
     _ = try await test.group.locks.changeLock(self.request(other, .exclusive, by: self.bob), on: inode.fileID)
-    await self.expect(.fenced(current: answer.token + 1)) { try await test.apply(late, by: ann) }
+    await self.expect(.fenced(current: answer.token + 1, file: inode.fileID)) { try await test.apply(late, by: ann) }
     #expect(try await test.read(inode) == [0: sector(2)])
     // Locks are advisory: a commit that names no lock succeeds.
     inode = former
     try await test.apply(inode.commit(writing: sector(4), by: ann), by: ann)
     #expect(try await test.read(inode) == [0: sector(4)])
+  }
+
+  @Test("A holder gets a new token only for a lock that it adds or strengthens")
+  func keptTokens() async throws {
+    let test = try await InProcessCluster()
+    let (file, holder) = (try await test.makeFile().fileID, LockHolder.random())
+    let steps: [(LockKind, Range<UInt64>, isNew: Bool)] = [
+      (.shared, 0..<10, true), (.shared, 0..<10, false), (.exclusive, 0..<5, true), (.exclusive, 1..<4, false),
+      (.exclusive, 4..<6, true), (.shared, 0..<10, false), (.exclusive, 0..<5, true), (.shared, 9..<11, true),
+    ]
+    var last: UInt64 = 0
+    for (kind, range, isNew) in steps {
+      let token = try await test.group.locks.changeLock(self.request(holder, kind, range), on: file).token
+      #expect(isNew ? token > last : token == last, "\(kind) \(range)")
+      last = token
+    }
+  }
+
+  @Test("A commit can require an exclusive lock by its token alone, which survives a takeover")
+  func fencingByToken() async throws {
+    let test = try await InProcessCluster()
+    let (file, unlocked) = (try await test.makeFile().fileID, try await test.makeFile().fileID)
+    let (one, next) = (LockHolder.random(), LockHolder.random())
+    /// The refusal of a commit that another process has forwarded.
+    func refusal(_ lock: RequiredLock) async throws -> SectorError? {
+      let session = try await test.group.openSession(owner: self.ann)
+      var commit = Commit()
+      commit.operations = [.init(id: OperationID(session: session, sequence: 1), result: [])]
+      commit.requiredLocks = [lock]
+      let forwarded = try Commit(.init(commit), sectorSize: test.group.sectorSize, isFromFilesystem: true)
+      let (group, committer) = (try test.group, test.domain.process.credential)
+      do throws(SectorError) { _ = try await group.perform(forwarded, by: committer) } catch { return error }
+      return nil
+    }
+    let token = try await test.group.locks.changeLock(self.request(one, .exclusive), on: file).token
+    let (lock, fenced) = (RequiredLock(file, holder: nil, token: token), SectorError.fenced(current: token, file: file))
+    #expect(try await refusal(lock) == nil)
+    #expect(try await refusal(RequiredLock(file, holder: nil, token: token - 1)) == fenced)
+    #expect(
+      try await refusal(RequiredLock(unlocked, holder: nil, token: token)) == .fenced(current: token, file: unlocked))
+    let foreign = FileID(generation: Generation(7), inode: file.inode)
+    #expect(try await refusal(RequiredLock(foreign, holder: nil, token: token)) == .wrongGeneration(Generation(7)))
+
+    let takeover = LockRequest(holder: next, kind: .exclusive, range: 0..<10, owner: self.ann, former: one)
+    _ = try await test.group.locks.changeLock(takeover, on: file)
+    #expect(try await refusal(lock) == nil)
+    #expect(try await refusal(RequiredLock(file, holder: next, token: token)) == nil)
+    #expect(try await refusal(RequiredLock(file, holder: one, token: token)) == fenced)
+
+    _ = try await test.group.locks.changeLock(self.request(next, .shared), on: file)
+    #expect(try await refusal(lock) == fenced)
+    let last = try await test.group.locks.changeLock(self.request(next, .exclusive), on: file).token
+    let upgraded = RequiredLock(file, holder: nil, token: last)
+    #expect(try await refusal(upgraded) == nil)
+
+    var inode = try await test.makeFile(sectors: [0: sector(1)])
+    var direct = try inode.commit(writing: sector(2), by: test.domain.ann)
+    direct.requiredLocks = [upgraded]
+    await self.expect(.permissionDenied) { try await test.apply(direct, by: test.domain.ann) }
+
+    test.clockAdvance.withLock { $0 += LockLimits.lease * 1.01 }
+    #expect(try await refusal(upgraded) == .fenced(current: last, file: file))
+  }
+
+  @Test("Tokens continue above another cluster's, also after a crash and a recovery")
+  func carriedToken() async throws {
+    let test = try await InProcessCluster()
+    func lock() async throws -> UInt64 {
+      let file = try await test.makeFile().fileID
+      return try await test.group.locks.changeLock(self.request(.random(), .exclusive), on: file).token
+    }
+    try await test.group.locks.continueTokens(after: 1 << 60)
+    try await test.group.locks.continueTokens(after: 5)
+    for number: UInt64 in 1...2 {
+      try await test.reopen(orderly: false)
+      #expect(try await lock() == 1 << 60 + number)
+    }
+    #expect(try await test.group.locks.lastToken() == 1 << 60 + 2)
+    try await test.reopen(orderly: true) { store in
+      try await ClusterRecovery.makeStoreSoleMember(store, as: path("/node1"), term: 1 << 20, warrant: nil)
+    }
+    // The lost members may have given further tokens.
+    #expect(try await lock() > 1 << 60 + 1 << 32)
+    try await test.group.locks.continueTokens(after: .max)
+    #expect(try await lock() < 1 << 63)
   }
 
   @Test("Waiting holders get the lock in order, even while others could keep sharing it")
@@ -372,10 +459,24 @@ struct FencingTokensTests {
   /// Milliseconds since 1970, in September 2026.
   private static let time: UInt64 = 1_790_000_000_000
 
-  @Test("Lock numbers combine the term and a counter, as in the first release, until a restore")
+  @Test("A leader continues above the stored token, and above all tokens of earlier terms")
   func terms() {
     #expect(FencingTokens.lastTokenAtTermStart(in: 7, written: nil) == 7 << 32)
-    #expect(!FencingTokens.areStored(in: 7))
+    #expect(FencingTokens.lastTokenAtTermStart(in: 7, written: 9 << 32) == 9 << 32)
+  }
+
+  @Test("A carried token is kept if a cluster can have reached it, and lowered otherwise")
+  func carried() {
+    let restored = [9, 1 << 33].map {
+      FencingTokens.lastTokenAfterRestore(written: nil, former: $0, atMilliseconds: Self.time + 60_000)
+    }
+    for token in [0, 5 << 32 + 1] + restored {
+      #expect(FencingTokens.bounded(token, atMilliseconds: Self.time) == token)
+    }
+    let later = FencingTokens.lastTokenAfterRestore(written: nil, former: 9, atMilliseconds: Self.time + 90_000_000)
+    for token: UInt64 in [1 << 63 - 1, 1 << 63, .max - 1, .max] {
+      #expect((restored[0]..<later).contains(FencingTokens.bounded(token, atMilliseconds: Self.time)))
+    }
   }
 
   @Test("Lock numbers after a restore exceed all that were given since the backup")

@@ -182,6 +182,10 @@ class ReplicatedDomain(Domain):
         for process in (*self.MEMBERS[1:], "/site/node4"):
             self._join(process)
 
+    def add_site(self, process: str) -> None:
+        self.btrpc("mkdir", Path(process).parent)
+        self._join(process)
+
     def copy_profile(self, target: Path) -> None:
         """The profile names the leader first, so that the client notices its loss, and no process of /site."""
         super().copy_profile(target)

@@ -280,13 +280,20 @@ def own_release(domain: ReplicatedDomain, programs: Programs) -> None:
 
 def drained_lock(domain: ReplicatedDomain, programs: Programs) -> None:
     channel = site_endpoint(domain, programs)
-    programs.enter_context(contextlib.closing(Lock(channel, "/site/lock")))
+    before = programs.enter_context(contextlib.closing(Lock(channel, "/site/lock"))).token
     command = programs.enter_context(subprocess.Popen(["btrpc", "lock", "/site/lock", "--", "true"]))
     programs.callback(command.kill)
     library = programs.python("-c", "import blocktree; blocktree.connect().lock('/site/lock').release()")
-    drain = subprocess.run(["btrpc", "node", "drain", "/site", "--wait"], capture_output=True, text=True, check=True)
+    domain.btrpc("node", "drain", "/site", "--wait")
     expect_equal([command.wait(HANG_SECONDS), library.wait(HANG_SECONDS)], [0, 0])
-    expect("fencing tokens" in drain.stderr and "fencing" not in drain.stdout, f"{drain}")
+
+    def token(path: str) -> int:
+        return int(domain.btrpc("lock", path, "--", "sh", "-c", "echo $BLOCKTREE_LOCK_TOKEN"))
+
+    drained = token("/site/lock")
+    domain.add_site("/later/node5")
+    delegated = token("/later/lock")
+    expect(before < drained < delegated, f"{before}, {drained}, {delegated}")
 
 
 def guide_has_examples(domain: ReplicatedDomain, programs: Programs) -> None:

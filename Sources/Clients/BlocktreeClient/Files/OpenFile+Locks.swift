@@ -34,8 +34,8 @@ extension OpenFile {
   /// - Parameters:
   ///   - range: nil for the whole file, even as it grows.
   ///   - patience: how long to wait for conflicting locks; nil for no limit.
-  /// - Returns: the fencing token, which is larger than that of every earlier lock in the same cluster. Other systems
-  ///   that are changed under the lock can refuse requests with a smaller token than they have seen.
+  /// - Returns: the fencing token, which is larger than that of every earlier holder. Other systems can refuse
+  ///   requests with a smaller token than they have seen. Each added or strengthened lock replaces the token.
   /// - Throws: with the reason ``BlocktreeError/Reason/locked`` if another client has a conflicting lock; metadata:
   ///   `owner`. After any other error, or if the task was cancelled, the file may have the lock: unlock it.
   public func lock(
@@ -60,7 +60,7 @@ extension OpenFile {
   /// was locked, before this open file has locks of its own.
   ///
   /// - Parameter range: nil for the whole file, even as it grows.
-  /// - Returns: the fencing token.
+  /// - Returns: the fencing token, which a takeover does not change.
   /// - Throws: with the reason ``BlocktreeError/Reason/fenced`` if the lost file had no locks, if another client could
   ///   have had one of them since, or if that is unknown.
   @discardableResult

@@ -87,7 +87,8 @@ const (
 	// UNAVAILABLE: another member leads the cluster, or none does. Nothing was done. Metadata, if known: "leader" (its
 	// path) and "addresses" (HOST:PORT, separated by commas). FilesystemService says which of its calls need the leader.
 	Reason_REASON_NOT_LEADER Reason = 24
-	// FAILED_PRECONDITION: a lock was lost, because its lease has expired. Metadata: "current", the newest fencing token.
+	// FAILED_PRECONDITION: a lock was lost, for example because its lease has expired. Metadata: "current", the newest
+	// fencing token; "file", the id of the locked file, if a commit was refused.
 	Reason_REASON_FENCED Reason = 25
 	// FAILED_PRECONDITION: a newer release wrote the file. Metadata: "file", "format", and "limit", the newest format
 	// that the node knows.

@@ -5279,7 +5279,8 @@ type LockFileResponse struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The fencing token: larger than that of every earlier lock in the same cluster. 0 after unlocking.
+	// The fencing token of this opening's locks, as in HoldLockResponse; 0 after unlocking. A request that adds or
+	// strengthens a lock gets a larger token, which replaces the old one. A retry, downgrade or takeover keeps it.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	// As in KeptFile.
 	LeaseMs uint32 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`

@@ -173,9 +173,10 @@ type FilesystemServiceClient interface {
 	// Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
 	// file may read and write it regardless of its mode.
 	//
-	// The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
-	// caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
-	// file. A file without a name is deleted when no opening is left.
+	// The node closes the file, and releases its locks, when the lease has expired. It also closes the file when the
+	// owner has ended, when the caller's credential was removed, or when the file has locks and the caller has lost all
+	// permissions for it. The locks then stay for up to ten more seconds, because the caller may still rely on them. A
+	// file without a name is deleted when no opening is left.
 	//
 	// A principal can have 8,192 files open at a node, and all principals together 16,384.
 	//
@@ -1042,9 +1043,10 @@ type FilesystemServiceServer interface {
 	// Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
 	// file may read and write it regardless of its mode.
 	//
-	// The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
-	// caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
-	// file. A file without a name is deleted when no opening is left.
+	// The node closes the file, and releases its locks, when the lease has expired. It also closes the file when the
+	// owner has ended, when the caller's credential was removed, or when the file has locks and the caller has lost all
+	// permissions for it. The locks then stay for up to ten more seconds, because the caller may still rely on them. A
+	// file without a name is deleted when no opening is left.
 	//
 	// A principal can have 8,192 files open at a node, and all principals together 16,384.
 	//

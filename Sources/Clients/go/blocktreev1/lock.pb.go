@@ -108,10 +108,9 @@ type HoldLockResponse struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The fencing token: the same throughout the call, and larger than that of each earlier holder in the same cluster.
-	// It can be smaller after the file's directory is delegated or drained. Other systems can use it to refuse a previous
-	// holder's late requests. Blocktree does not check it: a write by path succeeds even after its caller has lost the
-	// lock, also with `WriteHeader.replaced_token`. The manual's page on locks shows how to fence such writes.
+	// The fencing token: the same throughout the call, and larger than that of each earlier holder. Other systems can use
+	// it to refuse a previous holder's late requests. To fence changes of files, pass it to Transact as
+	// `Check.lock_token`: other writes by path succeed even after their caller has lost the lock.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	// How long the lock is valid from the moment this response was sent, in milliseconds. 0 means: stop now.
 	ValidMs uint32 `protobuf:"varint,2,opt,name=valid_ms,json=validMs,proto3" json:"valid_ms,omitempty"`

@@ -104,6 +104,7 @@ struct GenerationClaim: Sendable {
       home: self.parent.home.clusterHome, members: members.values.sorted { $0.path < $1.path })
     let (files, identity) = (self.files, self.identity)
     let limits: [QuotaSetting] = try await self.parent.volume().quotaSettings(for: identity.credential)
+    let lastLockToken: UInt64 = try await self.parent.volume().lastLockToken()
     // This makes the store completely, or not at all.
     try await OwnerOnlyFiles.createDirectoryAtomically(path) { temporary in
       let configuration = StoreConfiguration(generation: generation.rawValue, sectorSize: sectorSize)
@@ -122,6 +123,7 @@ struct GenerationClaim: Sendable {
           verifier: self.parent.verifier, signatures: SignatureCache(), now: WallClock.nanoseconds,
           bootstrap: bootstrap)
         try await cluster.quotas.inheritQuotas(limits)
+        try await cluster.locks.continueTokens(after: lastLockToken)
       } catch {
         store.stopWithoutCheckpoint()
         throw error

@@ -172,12 +172,20 @@ extension RemoteVolume {
     }
   }
 
+  func lastLockToken() async throws(SectorError) -> UInt64 {
+    let status: Blocktree_V1_SectorServiceStatusResponse = try await self.status(.with { $0.withLastLockToken = true })
+    guard status.hasLastLockToken else { throw .malformedAnswer("last_lock_token") }
+    return status.lastLockToken
+  }
+
   func incarnationNumber() async throws(SectorError) -> UInt64 { try await self.status().incarnation }
 
-  func status() async throws(SectorError) -> Blocktree_V1_SectorServiceStatusResponse {
+  func status(_ request: Blocktree_V1_SectorServiceStatusRequest = .init()) async throws(SectorError)
+    -> Blocktree_V1_SectorServiceStatusResponse
+  {
     let generation = self.generation
     return try await self.cluster.call(.read) { call in
-      let status = try await call.sectors.status(.init(), options: call.options)
+      let status = try await call.sectors.status(request, options: call.options)
       guard status.generation == generation.rawValue else { throw SectorError.malformedAnswer("generation") }
       return status
     }

@@ -49,7 +49,7 @@ extension SectorError {
     case "OPERATION_TOO_OLD": return .operationTooOld
     case "OPERATION_REUSED": return .operationReused
     case "SESSION_UNKNOWN": return .sessionUnknown
-    case "FENCED": return details["current"].flatMap { UInt64($0) }.map { .fenced(current: $0) }
+    case "FENCED": return details["current"].flatMap { UInt64($0) }.map { .fenced(current: $0, file: file()) }
     case "LOCKED": return path("owner").map { .locked(by: $0) }
     case "FILE_OPEN":
       return .inUse((details["files"] ?? "").split(separator: ",").compactMap { FileID(text: String($0)) })

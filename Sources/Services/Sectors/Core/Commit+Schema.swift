@@ -62,7 +62,8 @@ extension Commit {
     }
     self.failsOnOpenRemovals = message.sparesOpen
     for lock in message.locks {
-      guard let holder = LockHolder(bytes: lock.holder) else { throw .invalid(field: "locks") }
+      let holder: LockHolder? = LockHolder(bytes: lock.holder)
+      guard holder != nil || lock.holder.isEmpty else { throw .invalid(field: "locks") }
       self.requiredLocks.append(
         RequiredLock(try FileID(schema: lock.fileID, field: "locks"), holder: holder, token: lock.token))
     }
@@ -115,7 +116,7 @@ extension Blocktree_V1_CommitRequest {
     self.locks = commit.requiredLocks.map { lock in
       .with {
         $0.fileID = lock.fileID.message
-        $0.holder = Data(lock.holder.bytes)
+        $0.holder = Data(lock.holder?.bytes ?? [])
         $0.token = lock.token
       }
     }

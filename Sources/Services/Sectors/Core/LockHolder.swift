@@ -90,11 +90,12 @@ package struct ConflictingLock: Hashable, Sendable {
 /// A lock that must be held when a commit takes effect.
 package struct RequiredLock: Hashable, Sendable {
   package let fileID: FileID
-  package let holder: LockHolder
+  /// Nil for any holder of an exclusive lock with this token. Only a filesystem service may require that.
+  package let holder: LockHolder?
   /// The token from the holder's last lock on the file.
   package let token: UInt64
 
-  package init(_ fileID: FileID, holder: LockHolder, token: UInt64) {
+  package init(_ fileID: FileID, holder: LockHolder?, token: UInt64) {
     self.fileID = fileID
     self.holder = holder
     self.token = token

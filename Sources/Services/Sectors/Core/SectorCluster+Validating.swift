@@ -82,6 +82,11 @@ extension SectorCluster {
     of commit: Commit, by committer: Committer, _ view: ValidationContext, _ departed: inout [TreePath]
   ) async throws(SectorError) -> AcceptedOrRepeated {
     try Self.checkLimits(commit, by: committer)
+    for lock in commit.requiredLocks {
+      try self.log.requireOwnGeneration(lock.fileID)
+      // Tokens are easy to guess, so a client could otherwise learn which files are locked.
+      guard lock.holder != nil || committer.directory != nil else { throw .permissionDenied }
+    }
     var view = view
     // The present state of the inodes that the commit changes or removes.
     var presentInodes: [FileID: NewestInode] = [:]

@@ -52,7 +52,8 @@ package enum SectorError: Error, Hashable, Sendable {
   /// The session does not exist, or belongs to another principal.
   case sessionUnknown
   /// The fencing token is lower than one used before, or a lock that the call depends on was lost.
-  case fenced(current: UInt64)
+  /// `file` has the lock that a refused commit required.
+  case fenced(current: UInt64, file: FileID? = nil)
   /// Another holder has, or is queued for, a lock that excludes this one.
   case locked(by: TreePath)
   /// Files that the commit would remove are open, or may be. Nothing was done.

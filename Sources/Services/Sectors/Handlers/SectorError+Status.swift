@@ -93,8 +93,10 @@ extension SectorError: StatusConvertible {
         "The operation is too old: its result is not stored any more.", reason: "OPERATION_TOO_OLD")
     case .sessionUnknown:
       .init(.failedPrecondition, "The session does not exist any more.", reason: "SESSION_UNKNOWN")
-    case .fenced(let current):
-      .init(.failedPrecondition, "The lock was lost.", reason: "FENCED", ["current": "\(current)"])
+    case .fenced(let current, let file):
+      .init(
+        .failedPrecondition, "The lock was lost.", reason: "FENCED",
+        ["current": "\(current)", "file": file.map { "\($0)" }].compactMapValues(\.self))
     case .locked(let owner):
       .init(.failedPrecondition, "Another client has locked the file.", reason: "LOCKED", ["owner": "\(owner)"])
     case .inUse(let files):

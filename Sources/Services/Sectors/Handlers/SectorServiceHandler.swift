@@ -276,8 +276,10 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     let topLevel: [UInt64] = request.withTopLevel ? try await cluster.topLevelInodes() : []
     let space: UsableSpace? = request.hasSpaceBelow ? try await self.space(request, for: caller) : nil
     let quotas: [Quota]? = request.hasQuotasOf ? try await self.quotas(request, for: caller) : nil
+    let lastLockToken: UInt64? = request.withLastLockToken ? try await cluster.locks.lastToken() : nil
     let status = cluster.status()
     return .with {
+      if let lastLockToken { $0.lastLockToken = lastLockToken }
       if let quotas { $0.quotas.limits = quotas.map(Blocktree_V1_SpaceLimit.init) }
       if let space { $0.space = space.message }
       $0.generation = cluster.generation.rawValue

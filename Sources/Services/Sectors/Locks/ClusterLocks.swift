@@ -40,9 +40,7 @@ package struct ClusterLocks: Sendable {
         case .unchanged(let token): return (token, nil)
         case .change(let decided):
           var change = Change(facts: [Self.fact(decided.locks, of: decided.inode)])
-          if decided.token > 0, FencingTokens.areStored(in: term) {
-            change.facts.append(Change.Fact(FencingTokens.factKey, number: decided.token))
-          }
+          if decided.token > 0 { change.facts.append(Change.Fact(FencingTokens.factKey, number: state.lastToken)) }
           let pending = try self.log.propose(change, in: term)
           state.applyProposed(decided, at: now)
           return (decided.token, pending)
@@ -91,6 +89,28 @@ package struct ClusterLocks: Sendable {
     // ends early.
     try await self.log.waitUntilCurrent()
     return lost
+  }
+
+  /// A token that is at least as large as every token that this cluster has given. Only the leader answers.
+  package func lastToken() async throws(SectorError) -> UInt64 {
+    let term: UInt64 = try await self.log.requireLeadingTerm()
+    let token: UInt64 = try self.state.withLock(in: term) { state, _ in state.lastToken }
+    try await self.log.waitUntilCurrent()
+    return token
+  }
+
+  /// Makes all further tokens larger than another cluster's last one. Durable on return.
+  package func continueTokens(after carried: UInt64) async throws(SectorError) {
+    let term: UInt64 = try await self.log.requireLeadingTerm()
+    let token: UInt64 = FencingTokens.bounded(carried, atMilliseconds: UInt64(clamping: self.log.now() / 1_000_000))
+    let pending: PendingChange = try self.state.withLock(in: term) { state, _ throws(SectorError) in
+      state.lastToken = max(state.lastToken, token)
+      var change: Change = Change(facts: [Change.Fact(FencingTokens.factKey, number: state.lastToken)])
+      // A drain must finish even on a full disk.
+      change.callerData = Change.nonGrowingMark
+      return try self.log.propose(change, in: term)
+    }
+    try await self.log.waitUntilDurable(pending)
   }
 
   /// Removes locks with expired leases from a few files, and forgets inodes that are no longer open. Call this on the
@@ -163,7 +183,8 @@ package struct ClusterLocks: Sendable {
 
 /// The result of a successful request to take or release a lock.
 package struct SuccessfulLockChange: Hashable, Sendable {
-  /// Larger than the tokens of all earlier locks; 0 if the holder has no lock left on the file.
+  /// The holder's fencing token; 0 if it has no lock left on the file. A request that adds or strengthens a lock gets a
+  /// token larger than all earlier ones. Any other request keeps the token, also a takeover.
   package let token: UInt64
   /// How long the locks last, counted from sending the request.
   package let lease: Duration

@@ -15,7 +15,7 @@ struct FileLocks: Hashable, Sendable {
 
   /// The fencing token and the principal of a holder of locks on this file.
   struct TokenAndOwner: Hashable, Sendable {
-    /// Larger than the tokens of all earlier locks in the cluster.
+    /// The token of the holder's last request that has added or strengthened a lock.
     var token: UInt64
     var owner: TreePath
   }
@@ -34,6 +34,21 @@ struct FileLocks: Hashable, Sendable {
     return self.grants.first { grant in
       grant.holder != request.holder && grant.kind.excludes(kind) && grant.range.overlaps(request.range)
     }
+  }
+
+  /// The holder's token, if the request neither adds nor strengthens a lock; otherwise nil.
+  func token(covering request: LockRequest) -> UInt64? {
+    var missing: RangeSet<UInt64> = RangeSet(request.range)
+    for grant in self.grants
+    where grant.holder == request.holder && (grant.kind == .exclusive || request.kind != .exclusive) {
+      missing.remove(contentsOf: grant.range)
+    }
+    return missing.isEmpty ? self.holdings[request.holder]?.token : nil
+  }
+
+  /// The holder that has this token and an exclusive lock, or nil.
+  func exclusiveHolder(of token: UInt64) -> LockHolder? {
+    self.grants.first { $0.kind == .exclusive && self.holdings[$0.holder]?.token == token }?.holder
   }
 
   /// Applies a request, ignoring the locks of other holders.

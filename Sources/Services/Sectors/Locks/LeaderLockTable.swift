@@ -50,7 +50,7 @@ struct LeaderLockTable: Sendable {
   private var leases: [LockHolder: Lease] = [:]
   private var waiting: [InodeNumber: [Waiter]] = [:]
   /// The last fencing token that was given; see ``FencingTokens``.
-  private var lastToken: UInt64
+  var lastToken: UInt64
   /// Whether leases are renewed. False when the cluster is about to retire: holders are then told that their locks are
   /// lost.
   var acceptsLeaseRenewals = true
@@ -122,8 +122,10 @@ struct LeaderLockTable: Sendable {
       if let refusal = self.refusal(of: request, kind, locks, inode, mayUseReserve, at: now) {
         return .refused(refusal)
       }
-      self.lastToken += 1
-      locks.set(request, token: self.lastToken)
+      // A takeover or a retry keeps the token, because the program still relies on the one that it was told.
+      let kept: UInt64? = locks.token(covering: request)
+      if kept == nil { self.lastToken += 1 }
+      locks.set(request, token: kept ?? self.lastToken)
     } else {
       // A holder that releases the whole file also leaves the queue, so that later requests need not wait for it.
       if request.range == 0..<UInt64.max { self.waiting[inode]?.removeAll { $0.request.holder == request.holder } }
@@ -274,7 +276,9 @@ struct LeaderLockTable: Sendable {
 
   /// Returns nil if the required lock is still held, otherwise the newest token of all locks in the generation.
   func newestTokenIfLost(_ lock: RequiredLock, at now: Instant) -> UInt64? {
-    let holding = self.files[lock.fileID.inode]?.holdings[lock.holder]
-    return holding?.token == lock.token && !self.hasExpired(lock.holder, at: now) ? nil : self.lastToken
+    guard let locks = self.files[lock.fileID.inode], let holder = lock.holder ?? locks.exclusiveHolder(of: lock.token),
+      locks.holdings[holder]?.token == lock.token, !self.hasExpired(holder, at: now)
+    else { return self.lastToken }
+    return nil
   }
 }

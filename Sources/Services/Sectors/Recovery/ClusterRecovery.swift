@@ -71,17 +71,12 @@ package struct ClusterRecovery: Sendable {
       Change.Fact(key: ReplicaDriver.acknowledgedPositionsFactKey, value: []),
     ]
     if let warrant { change.facts.append(ClusterIncarnation.fact(warrant)) }
-    if FencingTokens.areStored(in: term) {
-      let time =
-        ([warrant?.issuedAtMilliseconds] + former.minimumNewSerials.map(\.serial)).compactMap(\.self).max() ?? 0
-      change.facts.append(
-        Change.Fact(
-          FencingTokens.factKey,
-          number: FencingTokens.lastTokenAfterRestore(
-            written: try store.storedNumber(FencingTokens.factKey),
-            former: self.formerTerm(of: store, before: term),
-            atMilliseconds: time)))
-    }
+    let time: UInt64 =
+      ([warrant?.issuedAtMilliseconds] + former.minimumNewSerials.map(\.serial)).compactMap(\.self).max() ?? 0
+    let lastToken: UInt64 = FencingTokens.lastTokenAfterRestore(
+      written: try store.storedNumber(FencingTokens.factKey), former: self.formerTerm(of: store, before: term),
+      atMilliseconds: time)
+    change.facts.append(Change.Fact(FencingTokens.factKey, number: lastToken))
     // Do this first, in as many entries as needed, so that former credentials are refused before the store can be used.
     try await self.restoreFormerCredentials(former, in: store, term: term)
     _ = try await store.commit(change)

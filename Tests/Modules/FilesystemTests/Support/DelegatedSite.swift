@@ -397,6 +397,10 @@ struct GatedVolume: Volume {
     try await self.base.setTask(id, value)
     try self.gate.answer()
   }
+  func lastLockToken() async throws(SectorError) -> UInt64 {
+    try self.gate.reach()
+    return try await self.base.lastLockToken()
+  }
   func freezeState() async throws(SectorError) -> FreezeState { try await self.base.freezeState() }
   func setFreeze(_ state: FreezeState, by process: VerifiedCredential) async throws(SectorError) {
     try self.gate.pass()

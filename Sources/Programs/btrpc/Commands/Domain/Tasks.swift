@@ -103,9 +103,6 @@ struct ClusterDrain: ClientCommand {
 
       Locks in the directory are lost. Their holders must stop first, which extends the final pause by up to ten \
       seconds. 'btrpc watch' reports 'lost' or 'names', and continues.
-
-      Fencing tokens compare only within one cluster, so they can be smaller after the move. Reset any system that \
-      checks them.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -136,10 +133,6 @@ struct ClusterDrain: ClientCommand {
         ? try await self.taskWaitFlags.waitForEnd(of: task, client, isQuiet: self.options.json) : task
       if self.options.json { try JSONOutput.print(TaskJSON(ended)) }
       return
-    }
-    if !self.options.json {
-      CommandOutput.printNote(
-        "fencing tokens can be smaller after the drain; reset systems that check them", about: path)
     }
     try await self.taskWaitFlags.waitOrReport(task, of: path, client, json: self.options.json) { $0 ?? TaskJSON(task) }
   }

@@ -23,8 +23,8 @@ struct LockCommand: ClientCommand {
       The exit status is that of your command, 128 or more if a signal ended it, and 1 if btrpc did not get the lock.
 
       DETAILS:
-      The command gets a fencing token in BLOCKTREE_LOCK_TOKEN. The token is larger than that of every earlier lock \
-      in the same cluster, so a service can refuse requests with a smaller one.
+      The command gets a fencing token in BLOCKTREE_LOCK_TOKEN. The token is larger than that of every earlier \
+      holder, so a service can refuse requests with a smaller one.
 
       If btrpc cannot reach any node for eight seconds, the lock is about to be lost. The command and the programs \
       that it started then get SIGTERM, and SIGKILL before another client gets the lock.

@@ -71,6 +71,8 @@ package protocol Volume: Sendable {
   ///
   /// - Returns: the holders that have lost their locks.
   func renewLocksReturningLost(of holders: [LockHolder]) async throws(SectorError) -> [LockHolder]
+  /// A fencing token that is at least as large as every token that the cluster has given before the call.
+  func lastLockToken() async throws(SectorError) -> UInt64
   /// Sends further calls to this member. Does nothing if the volume is local.
   func preferLeader(_ leader: TreePath)
   /// Tells the cluster which files are open at this process; see ``SectorCluster/keepOpen(_:closed:)``. Repeat this
@@ -223,6 +225,8 @@ extension SectorCluster: Volume {
   package func setTask(_ id: String, _ value: [UInt8]) async throws(SectorError) {
     try await self.tasks.setTask(id, value)
   }
+
+  package func lastLockToken() async throws(SectorError) -> UInt64 { try await self.locks.lastToken() }
 
   package func usage() async throws(SectorError) -> VolumeUsage { VolumeUsage(self.status()) }
 

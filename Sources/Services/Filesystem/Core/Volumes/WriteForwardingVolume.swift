@@ -154,6 +154,10 @@ struct WriteForwardingVolume: Volume {
     }
   }
 
+  func lastLockToken() async throws(SectorError) -> UInt64 {
+    try await self.performHereOrAtLeader { volume throws(SectorError) in try await volume.lastLockToken() }
+  }
+
   func renewLocksReturningLost(of holders: [LockHolder]) async throws(SectorError) -> [LockHolder] {
     try await self.performHereOrAtLeader { volume throws(SectorError) in
       try await volume.renewLocksReturningLost(of: holders)

@@ -257,9 +257,9 @@ struct FileHandles: Sendable {
   }
 
   /// Releases all locks of a holder. If this fails, they end with their lease.
-  func release(_ holder: LockHolder, on file: OpenFile) async {
+  func release(_ holder: LockHolder, on file: OpenFile) async throws(FilesystemError) {
     let request = LockRequest(holder: holder, kind: nil, range: 0..<UInt64.max, owner: file.principal)
-    _ = try? await self.changeLock(request, on: file.fileID)
+    _ = try await self.changeLock(request, on: file.fileID)
   }
 
   func changeLock(_ request: LockRequest, on file: FileID) async throws(FilesystemError) -> SuccessfulLockChange {

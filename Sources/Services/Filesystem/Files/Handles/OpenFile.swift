@@ -75,7 +75,7 @@ final class OpenFile: Sendable {
     var closeReason: CloseReason?
     /// The holder of the file's present or next locks. Replaced after a loss of locks.
     var holder = LockHolder.random()
-    /// The holder before locks were last lost. The cluster may still have locks for it.
+    /// An earlier holder, whose locks were lost or never confirmed. The cluster may still have them.
     var former: LockHolder?
     /// The holder whose locks this opening takes over, or has taken over.
     var predecessor: LockHolder?
@@ -294,16 +294,20 @@ final class OpenFile: Sendable {
 
   /// Records that the owner no longer relies on a range.
   ///
-  /// - Returns: whether locks there had been lost. When the last lost range is released, also the holder that may still
-  ///   have locks in the cluster.
-  func releaseLostLocks(of range: Range<UInt64>, at now: Instant) -> (wereLost: Bool, former: LockHolder?) {
+  /// - Returns: whether locks there had been lost.
+  func releaseLostLocks(of range: Range<UInt64>, at now: Instant) -> Bool {
     self.state.withLock { state in
       Self.expireLocks(&state, now)
       let wereLost = state.lostLockRanges.ranges.contains { $0.overlaps(range) }
       state.lostLockRanges.remove(contentsOf: range)
-      return (wereLost, state.lostLockRanges.isEmpty ? state.former.take() : nil)
+      return wereLost
     }
   }
+
+  /// An earlier holder that may still have locks in the cluster, once the owner no longer relies on them.
+  var abandonedHolder: LockHolder? { self.state.withLock { $0.lostLockRanges.isEmpty ? $0.former : nil } }
+
+  func recordRelease(of abandoned: LockHolder) { self.state.withLock { if $0.former == abandoned { $0.former = nil } } }
 
   /// Records the holder whose locks this opening takes over. While this opening has locks, it cannot take over those of
   /// a different holder.
@@ -362,6 +366,10 @@ final class OpenFile: Sendable {
         } else {
           state.lockedRanges.insert(contentsOf: lock.range)
         }
+      } else if state.token == 0 {
+        // This holder may have taken the locks over, so only a retry with the same holder would find them.
+        if lock.formerHolder != nil { return true }
+        state.former = holder
       } else if lock.kind != nil {
         state.unconfirmedLockRanges.formUnion(RangeSet([lock.range]).subtracting(state.lockedRanges))
       }

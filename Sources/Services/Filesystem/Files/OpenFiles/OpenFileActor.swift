@@ -140,10 +140,11 @@ struct OpenFileActor: ActorBehaviour {
         throw .permissionDenied
       }
       _ = try self.file.heldLock(at: self.now())
+      try await self.releaseAbandonedHolder()
     } else {
-      let (isLoss, former) = self.file.releaseLostLocks(of: lock.range, at: self.now())
-      wereLost = isLoss
-      if let former { await self.release(former) }
+      wereLost = self.file.releaseLostLocks(of: lock.range, at: self.now())
+      // The caller must learn of a loss even without the cluster. Lost locks end with their lease.
+      do { try await self.releaseAbandonedHolder() } catch { if !wereLost { throw error } }
       if self.file.renewableLocks(at: self.now()) == nil { return wereLost }
     }
     guard self.file.beginLockTakeover(from: lock.formerHolder) else { throw .invalid(field: "former_holder") }
@@ -174,7 +175,7 @@ struct OpenFileActor: ActorBehaviour {
       }
       throw error
     }
-    await self.release(holder)
+    try? await self.release(holder)
     guard lock.kind == nil else { throw .sector(.fenced(current: 0)) }
     return true
   }
@@ -187,16 +188,22 @@ struct OpenFileActor: ActorBehaviour {
     }
   }
 
-  private func release(_ holder: LockHolder) async {
-    await self.parts.handles.release(holder, on: self.file)
-    self.lockWaiters.wake(self.file.fileID)
+  private func releaseAbandonedHolder() async throws(FilesystemError) {
+    guard let holder = self.file.abandonedHolder else { return }
+    try await self.release(holder)
+    self.file.recordRelease(of: holder)
+  }
+
+  private func release(_ holder: LockHolder) async throws(FilesystemError) {
+    defer { self.lockWaiters.wake(self.file.fileID) }
+    try await self.parts.handles.release(holder, on: self.file)
   }
 
   private func releaseLocksAndHandle() async {
     let closing = self.file.closeReason
     if closing == .shutdown { return }
     if closing != .revoked, self.mayBeQueued || self.file.renewableLocks(at: self.now()) != nil {
-      await self.release(self.file.holder)
+      try? await self.release(self.file.holder)
     }
     await self.parts.handles.releaseHandle(of: self.file)
   }

@@ -12,7 +12,8 @@ package import Trust
 ///   2. *Freeze* the directory's cluster: it accepts no more commits. One more pass copies the last changes. The
 ///      copies must fit within all limits on space. Later steps need no further space.
 ///   3. *Retire* the directory's cluster permanently: its filesystem services no longer answer reads. Clients retry
-///      for a moment. Then copy the credential files, whose copies are valid immediately, and take over the limits.
+///      for a moment. Then copy the credential files, whose copies are valid immediately, and take over the limits and
+///      the last fencing token.
 ///   4. Change the directory's entries to the copies, and remove the mark that another generation serves the directory.
 ///      After the first of these commits the copies are live, and nothing is copied any more.
 ///
@@ -317,6 +318,7 @@ package struct Drains: Sendable {
       progress.set(step: "copying credentials")
       try await self.runPassesUntilClean(&pass, .credentials)
       try await self.takeOverLimits(of: volume, after: pass)
+      try await self.takeOverLockTokens(of: volume)
     } else if try await !staging.hasLiveCopies(target) {
       // An earlier attempt has retired the cluster.
       progress.set(step: "comparing copies")
@@ -324,6 +326,7 @@ package struct Drains: Sendable {
       // A stored drain can have a retired cluster, and still lack this step.
       if !pass.owners.isEmpty { try await staging.countAsDrainedDirectory(target) }
       try await self.takeOverLimits(of: volume, after: pass)
+      try await self.takeOverLockTokens(of: volume)
     }
     progress.set(step: "switching over")
     try await self.switchToCopies(directory, generation, from: target)
@@ -366,6 +369,14 @@ package struct Drains: Sendable {
       of: volume, serving: pass.directory.fileID, for: pass.progress.record.quotaOwner, in: self.core)
     try await limits.apply(to: pass.copiesBySource, of: pass.generation)
     pass.progress.set(notes: limits.notes)
+  }
+
+  /// Makes the locks of the copies get larger fencing tokens than those of the originals.
+  private func takeOverLockTokens(of volume: any Volume) async throws(FilesystemError) {
+    let last: UInt64
+    do { last = try await volume.lastLockToken() } catch { throw volume.failure(error) }
+    let member: SectorCluster = try await self.core.requireMember()
+    do { try await member.locks.continueTokens(after: last) } catch { throw member.failure(error) }
   }
 
   /// Retires a frozen generation once all locks there have expired.

@@ -465,6 +465,37 @@ struct OpenFilesTests {
     }
   }
 
+  @Test("After a first lock without an answer, an unlock succeeds only if it has released that lock")
+  func unconfirmedFirstLock() async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let process = Process(site.rootFilesystem)
+      try await site.rootFilesystem.makeDirectory("/site/directory")
+      try await site.rootFilesystem.put("/site/directory/file", [1])
+      let file = try await process.open("/site/directory/file")
+      let other = try await process.open("/site/directory/file")
+      func loseAnswer(_ body: () async throws -> Void) async {
+        site.siteGate.loseAnswers()
+        await #expect(throws: FilesystemError.sector(.notServing)) { try await body() }
+        site.siteGate.open()
+      }
+      await loseAnswer { try await process.lock(file, .exclusive) }
+      site.siteGate.cutOff()
+      await #expect(throws: FilesystemError.self) { try await process.lock(file, nil) }
+      site.siteGate.open()
+      try await process.lock(file, nil)
+      // A retry is not refused because of its own first attempt, and a retried takeover finds its locks.
+      await loseAnswer { try await process.lock(other, .exclusive) }
+      let owner = InProcessDomain.owner
+      let held = try await process.files.lock(other, .exclusive, 0..<9, within: .zero, for: owner)
+      func takeOver() async throws -> UInt64 {
+        try await process.files.lock(file, .exclusive, 0..<9, within: .zero, after: held.holder, for: owner).token
+      }
+      await loseAnswer { _ = try await takeOver() }
+      #expect(try await takeOver() == held.token)
+      await process.end()
+    }
+  }
+
   @Test("A lock whose answer was lost blocks no other caller, and does not end the other locks")
   func unconfirmedLock() async throws {
     try await DelegatedSite.with(services: [.sector]) { site in

@@ -486,6 +486,21 @@ struct DirectoryDrainTests {
     }
   }
 
+  @Test(
+    "Fencing tokens grow across a drain, also if an earlier attempt has retired the site", arguments: [false, true])
+  func tokens(isRetired: Bool) async throws {
+    try await Self.withSmallSite { site, _ in
+      try await site.site.locks.continueTokens(after: 1 << 50)
+      for state in isRetired ? [FreezeState.frozen, .retired] : [] {
+        try await site.site.setFreeze(state, by: path("/node1"))
+      }
+      try await site.drain()
+      let request = LockRequest(holder: .random(), kind: .exclusive, range: 0..<1, owner: path("/owner"))
+      let file = try await site.rootFilesystem.put("/site/lock", []).fileID
+      #expect(try await site.root.changeLock(request, on: file).token == 1 << 50 + 1)
+    }
+  }
+
   @Test("A drain is refused if it is impossible or the caller lacks permission")
   func refused() async throws {
     try await Self.withSmallSite { site, _ in
