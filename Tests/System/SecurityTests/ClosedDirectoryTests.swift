@@ -24,6 +24,14 @@ extension TableTests {
       self.name = name
       self.request = request
     }
+
+    /// A transaction that checks the path, and whose step is open to every caller.
+    fileprivate static func check(_ condition: Blocktree_V1_Check.OneOf_Condition) -> PathCall {
+      PathCall("FilesystemService/Transact") { path in
+        let check = Blocktree_V1_Check.with { ($0.path, $0.condition) = (String(path.dropFirst()), condition) }
+        return Transactions.request(.write(Data()), at: "/drop/taken", if: [check])
+      }
+    }
   }
 
   static let pathCalls: [PathCall] = [
@@ -91,6 +99,19 @@ extension TableTests {
         $0.totalByteCount = 0
       }
     },
+    PathCall("FilesystemService/ReadFiles") { path in Blocktree_V1_ReadFilesRequest.with { $0.directory = path } },
+    PathCall("FilesystemService/ReadFiles") { path in
+      Blocktree_V1_ReadFilesRequest.with { ($0.directory, $0.paths) = ("/", [String(path.dropFirst())]) }
+    },
+    PathCall("FilesystemService/Transact") { Transactions.request(.write(Data()), at: "\($0)/new", in: $0) },
+    PathCall("FilesystemService/Transact") { Transactions.request(.write(Data()), at: $0) },
+    PathCall("FilesystemService/Transact") { Transactions.request(.remove(true), at: $0) },
+    PathCall("FilesystemService/Transact") { Transactions.request(.makeDirectory(true), at: $0) },
+    PathCall("FilesystemService/Transact") { Transactions.request(.renameTo("drop/taken"), at: $0) },
+    PathCall("FilesystemService/Transact") {
+      Transactions.request(.renameTo(String($0.dropFirst())), at: "/shop/list")
+    },
+    .check(.exists(true)), .check(.exists(false)), .check(.contentToken("none")), .check(.lockToken(1)),
     PathCall("FilesystemService/Truncate") { path in Blocktree_V1_TruncateRequest.with { $0.path = path } },
     PathCall("FilesystemService/Rename") { path in
       Blocktree_V1_RenameRequest.with {

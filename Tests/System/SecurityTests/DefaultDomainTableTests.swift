@@ -11,7 +11,7 @@ struct DefaultDomainTableTests {
   private static let allowedByMode: Set<String> = [
     "a file in an open directory", "with a lease, in an open directory", "a file for everybody",
     "a file for members of the domain", "to read, for everybody", "the times of a file that all may write",
-    "of a file for everybody", "to a file that all may read",
+    "of a file for everybody", "to a file that all may read", "checks a private file in an open directory",
   ]
 
   private static let users: [Party] = [.rootOwner, .directoryOwner, .person, .keyHolder, .guest, .device, .login]

@@ -6,6 +6,7 @@ enum TopologyCheck: CaseIterable {
   case quotaInFreeSpace, quotaList, quotaRefuses, savesAtQuota, quotaAnswersQuestions, quotaMakesRoom
   case route, plainClient, clusterOfPath, webDAV
   case writes, renames, renameIntoSubfolder, hardLinks, symbolicLinks, trash, versions, emptiedAtQuota
+  case snapshots, transactions, transactionsInSubfolder
   case removedOpenFile, replacedOpenFile, locks, watches, resumedWatches, leases
   case permissions, sealedReads, revokedKey, shares, publicLinks, newUser
   case restarts
@@ -31,6 +32,9 @@ enum TopologyCheck: CaseIterable {
     case .trash: try await work.trash()
     case .versions: try await work.versions()
     case .emptiedAtQuota: try await work.emptiedAtQuota()
+    case .snapshots: try await work.snapshots()
+    case .transactions: try await work.transactions()
+    case .transactionsInSubfolder: try await work.transactionsInSubfolder()
     case .removedOpenFile: try await work.removedOpenFile()
     case .replacedOpenFile: try await work.replacedOpenFile()
     case .locks: try await work.locks()

@@ -32,6 +32,8 @@ struct TopologyTests {
     Difference(check: .hardLinks, topologies: [.siteTop], reason: .crossGeneration, text: "work in a subfolder"),
     Difference(
       check: .renameIntoSubfolder, topologies: [.siteTop], reason: .crossGeneration, text: "work in a subfolder"),
+    Difference(check: .snapshots, topologies: [.siteTop], reason: .crossGeneration, text: "work in a subfolder"),
+    Difference(check: .transactions, topologies: [.siteTop], reason: .crossGeneration, text: "work in a subfolder"),
     Difference(check: .leases, topologies: Self.storedElsewhere.union([.siteTop]), text: "no lease"),
     Difference(check: .quotaList, topologies: [.olderFolder], text: "lists no quota"),
     Difference(

@@ -395,6 +395,9 @@ def reads(entry):
     yield "with access", "FilesystemService.Stat", {**path, "with_access": True}
     yield "following links", "FilesystemService.Stat", {**path, "follow": True}
     yield "", "FilesystemService.Watch", {**path, "recursive": True}
+    parent = posixpath.dirname(entry.path)
+    yield "of all files", "FilesystemService.ReadFiles", {"directory": entry.path}
+    yield "by name", "FilesystemService.ReadFiles", {"directory": parent, "paths": [entry.name or "."]}
     for subject in ["SEARCH_SUBJECT_CREDENTIALS", "SEARCH_SUBJECT_TRASH"]:
         yield subject, "FilesystemService.FindEntries", {**path, "subject": subject}
     for name in ["FilesystemService.ListTasks", "FilesystemService.ListShares", "WebLinkService.ListWebLinks"]:
@@ -448,6 +451,13 @@ def changes(entry, domain):
         ("ChangeShare", {**path, "add": [{"person": "/guest", "may_write": True}]}),
         ("Drain", path),
     ]
+    name, parent = entry.name or ".", posixpath.dirname(entry.path)
+    create = {"path": "new", "write": b"new"}
+    requests.append(("Transact", {"directory": entry.path, "steps": [create]}))
+    for change in [{"write": b"new"}, {"remove": True}, {"rename_to": "new"}, {"make_directory": True}]:
+        requests.append(("Transact", {"directory": parent, "steps": [{"path": name, **change}]}))
+    for check in [{"exists": True}, {"exists": False}, {"content_token": "none"}, {"lock_token": 1}]:
+        requests.append(("Transact", {"directory": parent, "checks": [{"path": name, **check}], "steps": [create]}))
     for method, request in requests:
         yield (
             "with " + ", ".join(key for key, value in request.items() if value),
@@ -497,7 +507,7 @@ def try_reads(domain):
     entries = domain.samples + [entry for entry in domain.walk() if entry.path in domain.way]
     root = domain.ask("Stat", path="/").info
     kinds = {"List": "name", "Read": "content", "ReadSymbolicLink": "target", "ReadExtendedAttributes": "attribute"}
-    kinds |= {"ListShares": "name", "ListWebLinks": "name"}
+    kinds |= {"ReadFiles": "content", "ListShares": "name", "ListWebLinks": "name"}
     controls = {}
     for entry in [*entries, Entry("/", root, root, True)]:
         for subject, name, request, send, answer in guest_answers(domain, entry, reads):

@@ -48,6 +48,10 @@ enum SharedFolderCalls {
     try await domain.directoryOwner.share(path, with: ["/kim"])
   }
 
+  static func transact(_ change: Blocktree_V1_Step.OneOf_Change) -> Attempt {
+    changing { path, _ in Transactions.request(change, at: path, in: Self.folder) }
+  }
+
   static let share: Attempt = changing(in: "/shop", making: makeFolder) { path, _ in
     Blocktree_V1_ChangeShareRequest.with { $0.path = path }
   }

@@ -74,6 +74,16 @@ struct PlainCall: Sendable, CustomTestStringConvertible {
     PlainCall("FilesystemService/Remove") { scene in
       Blocktree_V1_RemoveRequest.with { $0.path = scene.secret }
     },
+    PlainCall("FilesystemService/Transact") { scene in
+      var request = Transactions.request(.write(Data([1])), at: scene.secret, in: scene.folder)
+      request.steps += [
+        .with { ($0.path, $0.remove) = ("shared", true) }, .with { ($0.path, $0.makeDirectory) = ("unused", true) },
+      ]
+      return request
+    },
+    PlainCall("FilesystemService/Transact") { scene in
+      Transactions.request(.renameTo("shared"), at: scene.secret, in: scene.folder)
+    },
     PlainCall("FilesystemService/OpenFile") { scene in
       Blocktree_V1_OpenFileRequest.with { $0.path = scene.secret }
     },

@@ -22,7 +22,7 @@ struct PlainCallTests {
   func isComplete() {
     let comments = SourceComments(SchemaDescriptors.fileSet.file).lines
     let names = comments.filter { $0.value.last?.hasPrefix("For applications; changes state.") == true }.keys.sorted()
-    #expect(PlainCall.all.map(\.name).sorted() == names)
+    #expect(Set(PlainCall.all.map(\.name)).sorted() == names)
     #expect(StrictCall.all.keys.map(\.fullyQualifiedMethod).sorted() == names)
     #expect(names.count > 30)
   }

@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import BlocktreeSchema
+import Foundation
+
 extension Table {
   // swift-format-ignore
   static let changingShares: [CallRows] = [
@@ -37,6 +40,19 @@ extension Table {
       Row("a file in a share",                           no,  yes, no,  no,   no,  no,  no,  no,   yes, no,
           try: SharedFolderCalls.remove,
           why: "As for Write."),
+    ]),
+    CallRows("blocktree.v1.FilesystemService/ReadFiles", [
+      Row("a file in a share",                           yes, yes, no,  yes,  yes, no,  yes, no,   yes, no,
+          try: Transactions.read("plan", in: SharedFolderCalls.folder),
+          why: "As for Read."),
+    ]),
+    CallRows("blocktree.v1.FilesystemService/Transact", [
+      Row("writes a file in a share",                    no,  yes, no,  no,   no,  no,  no,  no,   yes, no,
+          try: SharedFolderCalls.transact(.write(Data([1]))),
+          why: "As for Write."),
+      Row("removes a file in a share",                   no,  yes, no,  no,   no,  no,  no,  no,   yes, no,
+          try: SharedFolderCalls.transact(.remove(true)),
+          why: "As for Remove."),
     ]),
     CallRows("blocktree.v1.FilesystemService/Grant", [
       Row("for a file in a share",                       yes, yes, no,  no,   no,  no,  no,  no,   no,  no,

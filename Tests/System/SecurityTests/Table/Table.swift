@@ -27,7 +27,8 @@
 /// | `anon` | an anonymous caller |
 enum Table {
   static let calls: [CallRows] =
-    filesystem + webLinks + changingShares + sectors + clusters + members + neighbours + invitations + everyServer
+    filesystem + transactions + webLinks + changingShares + sectors + clusters + members + neighbours + invitations
+    + everyServer
 
   static func isOpenToLogins(_ call: SchemaCall) -> Bool {
     let parts: [String] = [
