@@ -145,6 +145,19 @@ func TestRedirects(t *testing.T) {
 		}
 	}
 
+	// A snapshot and a transaction go to the cluster of their directory, also through a link.
+	link := &blocktreev1.MakeSymbolicLinkRequest{Path: "/link", Target: "site/deep"}
+	_, err := client.files().MakeSymbolicLink(ctx, link)
+	must(t, err)
+	for _, directory := range []string{"/site/deep", "/link"} {
+		must(t, domain.client().Transact(ctx, directory, func(tx *Transaction) error {
+			content, err := tx.ReadFile("file")
+			tx.WriteFile("copy", append(content, directory...))
+			return err
+		}))
+		expectContent(t, client, "/site/deep/copy", "there"+directory)
+	}
+
 	// Calls about an open file find its process, even from a client that has never called the site.
 	request := &blocktreev1.OpenFileRequest{Path: "/site/deep/file", Writes: true}
 	opened, err := client.files().OpenFile(ctx, request)

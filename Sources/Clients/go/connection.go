@@ -64,6 +64,9 @@ func (c *Client) Invoke(ctx context.Context, method string, request, answer inte
 		}
 		if a.path != operation.path {
 			field := fields.ByName("path")
+			if field == nil {
+				field = fields.ByName("directory")
+			}
 			if field == nil || len(pathsOf(message)) != 1 {
 				a.isFinal = true
 				return &Error{
@@ -85,7 +88,7 @@ func (c *Client) Invoke(ctx context.Context, method string, request, answer inte
 }
 
 // pathFields are the fields of requests that say where in the tree they belong.
-var pathFields = []protoreflect.Name{"path", "existing", "from", "to"}
+var pathFields = []protoreflect.Name{"path", "existing", "from", "to", "directory"}
 
 func pathsOf(message proto.Message) []string {
 	var paths []string

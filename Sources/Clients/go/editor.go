@@ -21,7 +21,8 @@ func Permanent() Option { return func(e *Editor) { e.isPermanent = true } }
 // IfUnchanged replaces or removes a file only if it is still the one that info describes. Otherwise the error has the
 // reason FILE_CHANGED. The info must come from this package, for example from [File.Stat] or [Client.Upload].
 //
-// With a nil info, a write only creates a file, and the error is [fs.ErrExist]. Rename refuses this option.
+// With a nil info, a write only creates a file, and the error is [fs.ErrExist]. Rename and transactions refuse this
+// option.
 func IfUnchanged(info fs.FileInfo) Option {
 	if own, ok := info.(*FileInfo); ok && own == nil {
 		info = nil
@@ -34,7 +35,7 @@ func IfToken(token string) Option {
 	return func(e *Editor) { e.isConditional, e.expected, e.token = true, nil, &token }
 }
 
-// Editor writes, renames and removes files with options. Several goroutines can share one.
+// Editor writes, renames and removes files, and makes transactions, with options. Several goroutines can share one.
 type Editor struct {
 	client        *Client
 	isPermanent   bool

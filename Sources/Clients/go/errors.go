@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"path"
 	"sort"
 	"strconv"
 	"strings"
@@ -36,6 +37,9 @@ type Error struct {
 	Metadata map[string]string
 	// MayBeDone says that the change may have been made, or the message handled, or that this may still happen.
 	MayBeDone bool
+	// Path names the file that has failed a snapshot or a transaction, relative to the directory. Metadata then has the
+	// index of a "check" or "step"; the checks of a transaction's reads come first.
+	Path string
 
 	// The paths that the operation was about, for the text.
 	subject string
@@ -61,6 +65,7 @@ const (
 	reasonCredentialRefused = "CREDENTIAL_REFUSED"
 	reasonCrossGeneration   = "CROSS_GENERATION"
 	reasonFenced            = "FENCED"
+	reasonFileChanged       = "FILE_CHANGED"
 	reasonGenerationFrozen  = "GENERATION_FROZEN"
 	reasonInvalidRequest    = "INVALID_REQUEST"
 	reasonIsDirectory       = "IS_DIRECTORY"
@@ -193,6 +198,18 @@ func newForeignError(node string) *Error {
 		Code: codes.FailedPrecondition, Reason: reasonCrossGeneration,
 		Message: "a path lies outside the directory of " + node + ": use a node further up",
 	}
+}
+
+// index returns the position in a list of the request that the metadata names, if it names one.
+func (e *Error) index(name string, count int) (int, bool) {
+	index, err := strconv.Atoi(e.Metadata[name])
+	return index, err == nil && index >= 0 && index < count
+}
+
+// setPath names the file below a directory that the error is about, and returns the error.
+func (e *Error) setPath(directory string, file string) *Error {
+	e.Path, e.subject = file, path.Join(directory, file)
+	return e
 }
 
 func (e *Error) isKeyless() bool {

@@ -109,7 +109,8 @@ func (l *Listing) IsStale() bool { return l.isStale }
 // Err returns the error that ended the listing, if there was one.
 func (l *Listing) Err() error { return l.err }
 
-// ReadFile returns the content of a file. Use [Client.Open] or [Client.Download] for large ones.
+// ReadFile returns the content of a file. Use [Client.Open] or [Client.Download] for large ones, and [Client.ReadFiles]
+// to get the content token, too.
 func (c *Client) ReadFile(ctx context.Context, path string) ([]byte, error) {
 	file := &File{client: c, ctx: ctx, path: path, class: shortCall}
 	if err := file.request(); err != nil {

@@ -60,6 +60,9 @@ func (i *FileInfo) Sys() interface{} { return i.message }
 // ContentToken returns an opaque text that stands for this content of this file forever, also after a restore.
 func (i *FileInfo) ContentToken() string { return i.message.ContentToken }
 
+// IsHeld reports whether the file exists only while its holder lives: see [Client.HoldFile].
+func (i *FileInfo) IsHeld() bool { return i.message.IsHeld }
+
 func fileType(kind blocktreev1.FileType) fs.FileMode {
 	switch kind {
 	case blocktreev1.FileType_FILE_TYPE_DIRECTORY:

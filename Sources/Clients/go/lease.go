@@ -20,8 +20,12 @@ const (
 	lockWait = 2 * time.Second
 	// lockRetryPause lies between two attempts to find a process for a lock.
 	lockRetryPause = 100 * time.Millisecond
+	// releaseTimeout is how long an unlock looks for a process that confirms it.
+	releaseTimeout = 10 * time.Second
 	// openingCountMax is how many openings that may have a lock are remembered.
 	openingCountMax = 8
+
+	lateRenewalText = "it could not be renewed in time"
 )
 
 // A lockLease makes the calls that get a lock and keep it. One goroutine uses it at a time.
@@ -30,6 +34,8 @@ type lockLease struct {
 	path    string
 	kind    blocktreev1.LockKind
 	cluster *cluster
+	// The held file as it was created; nil for the lock of an ordinary file.
+	heldFile *blocktreev1.FileInfo
 	// The openings that may have the lock, oldest first. After lost answers there are several, and closing any of them
 	// could release the lock.
 	openings   []*opening
@@ -47,12 +53,37 @@ func (o *opening) files(class callClass) blocktreev1.FilesystemServiceClient {
 	return blocktreev1.NewFilesystemServiceClient(o.process.connection(class))
 }
 
+// keep renews the opening, and returns its state.
+func (o *opening) keep(ctx context.Context) (*blocktreev1.KeptFile, *Error) {
+	ctx, cancel := context.WithTimeout(ctx, leaseCallTimeout)
+	defer cancel()
+	answer, err := o.files(leaseCall).KeepFiles(ctx, &blocktreev1.KeepFilesRequest{OpenFiles: []string{o.OpenFile}})
+	if err != nil {
+		return nil, newError(err)
+	} else if len(answer.Files) != 1 {
+		return nil, malformed("files")
+	}
+	return answer.Files[0], nil
+}
+
+// unlock releases the opening's lock, and reports whether its process had given the lock up before.
+func (o *opening) unlock(ctx context.Context) (bool, *Error) {
+	ctx, cancel := context.WithTimeout(ctx, leaseCallTimeout)
+	defer cancel()
+	request := &blocktreev1.LockFileRequest{OpenFile: o.OpenFile, Kind: blocktreev1.LockKind_LOCK_KIND_NONE}
+	answer, err := o.files(leaseCall).LockFile(ctx, request)
+	if err != nil {
+		return false, newError(err)
+	}
+	return answer.WereLost, nil
+}
+
 // acquire opens the file and gets the lock, at another process if the first one stops.
 func (l *lockLease) acquire(ctx context.Context, waits bool) *Error {
 	_, isLimited := ctx.Deadline()
 	for end := time.Now().Add(patience); ; {
 		isExclusive := l.kind == blocktreev1.LockKind_LOCK_KIND_EXCLUSIVE
-		file, err := l.open(ctx, isExclusive)
+		file, err := l.open(ctx, isExclusive && l.heldFile == nil)
 		if err != nil && err.Reason == reasonNotFound && !isExclusive {
 			file, err = l.open(ctx, true)
 		}
@@ -87,7 +118,7 @@ func (l *lockLease) acquire(ctx context.Context, waits bool) *Error {
 	}
 }
 
-// open opens the file by its path.
+// open opens the file by its path, or the held file by its id.
 func (l *lockLease) open(ctx context.Context, creates bool) (*opening, *Error) {
 	file := &opening{}
 	// A retry needs no id: it opens the same file, and the unused opening expires.
@@ -95,6 +126,9 @@ func (l *lockLease) open(ctx context.Context, creates bool) (*opening, *Error) {
 	err := l.client.perform(ctx, operation, func(a *attempt) (err error) {
 		l.path, l.cluster, file.process = a.path, a.cluster, a.process
 		request := &blocktreev1.OpenFileRequest{Path: a.path, Writes: creates, Creates: creates}
+		if l.heldFile != nil {
+			request.Writes, request.Known = true, &blocktreev1.KnownFile{FileId: l.heldFile.FileId}
+		}
 		file.OpenFileResponse, err = file.files(shortCall).OpenFile(ctx, request)
 		return err
 	})
@@ -153,40 +187,86 @@ func (l *lockLease) keepOnly(newest *opening) {
 	l.openings = []*opening{newest}
 }
 
-// renew extends the lease, at another process if necessary. It returns an error only if a process says that the lock
-// is lost. If none answers, it returns when the lease is no longer valid.
+// renew extends the lease, at another process if necessary. If none answers, it fails when the lease is no longer
+// valid.
 func (l *lockLease) renew(ctx context.Context) *Error {
 	ctx, cancel := context.WithDeadline(ctx, l.validUntil)
 	defer cancel()
-	asked := map[*process]bool{l.openings[0].process: true}
-	err := l.keep(ctx)
-	for err != nil && mayMeanProcessLoss(err) {
-		if !sleep(ctx, lockRetryPause) {
-			return nil
+	if err := l.keep(ctx); err == nil || !mayMeanProcessLoss(err) {
+		return err
+	}
+	return l.moveAnywhere(ctx)
+}
+
+// resume gets the lock of a held file back after its lease has ended, however long no process answers. A new leader
+// starts all leases again, so the cluster may still have the lock.
+func (l *lockLease) resume(ctx context.Context) *Error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	// The former opening would release the lock when it expires.
+	go func(former *opening) {
+		for sleep(ctx, renewalInterval) {
+			_, _ = former.keep(ctx)
 		}
-		if next := l.cluster.unasked(asked); len(next) > 0 {
-			asked[next[0]] = true
-			err = l.move(ctx, next[0])
-		} else {
+	}(l.openings[0])
+	return l.moveAnywhere(ctx)
+}
+
+// moveAnywhere asks one process after the other to take the lock over, until one does or refuses, or the context ends.
+func (l *lockLease) moveAnywhere(ctx context.Context) *Error {
+	asked := map[*process]bool{l.openings[0].process: true}
+	for sleep(ctx, lockRetryPause) {
+		next := l.cluster.unasked(asked)
+		if len(next) == 0 {
 			asked = make(map[*process]bool)
+			continue
+		}
+		asked[next[0]] = true
+		if err := l.move(ctx, next[0]); err == nil || !mayMeanProcessLoss(err) && ctx.Err() == nil {
+			return err
 		}
 	}
-	return err
+	return unreachable(lateRenewalText)
+}
+
+// release ends the lock. It succeeds only if the cluster has confirmed that, which closing an opening does not show.
+// The error has the reason FENCED if the lock was lost before.
+func (l *lockLease) release(ctx context.Context) *Error {
+	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
+	defer cancel()
+	// Whether an unlock without an answer may have ended the lock.
+	isUncertain := false
+	for {
+		// During a takeover, a process would report success for an opening that no longer has the lock.
+		if len(l.openings) == 1 {
+			wasLost, err := l.openings[0].unlock(ctx)
+			if err == nil && !wasLost {
+				return nil
+			} else if err == nil && !isUncertain {
+				return newFencedError()
+			}
+			isUncertain = isUncertain || err != nil && err.isOutcomeUnknown()
+		}
+		err := l.moveAnywhere(ctx)
+		if err == nil {
+			continue
+		} else if err.Reason != reasonFenced && err.Reason != reasonNotFound {
+			err.Message, err.MayBeDone = "no node has confirmed the unlock; the lock will expire", true
+			return err
+		} else if isUncertain {
+			return nil
+		}
+		return newFencedError()
+	}
 }
 
 // keep extends the lease at the process that has the lock.
 func (l *lockLease) keep(ctx context.Context) *Error {
-	ctx, cancel := context.WithTimeout(ctx, leaseCallTimeout)
-	defer cancel()
 	file, sent := l.openings[0], time.Now()
-	answer, err := file.files(leaseCall).KeepFiles(ctx, &blocktreev1.KeepFilesRequest{OpenFiles: []string{file.OpenFile}})
+	kept, err := file.keep(ctx)
 	if err != nil {
-		return newError(err)
+		return err
 	}
-	if len(answer.Files) != 1 {
-		return malformed("files")
-	}
-	kept := answer.Files[0]
 	if kept.LeaseMs > 0 && kept.HasLostLocks {
 		return newFencedError()
 	}

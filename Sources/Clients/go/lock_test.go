@@ -53,6 +53,12 @@ type lockingProcess struct {
 	// Whether each second grant loses its answer.
 	losesAnswers bool
 	isDown       bool
+	// Whether an unlock loses its answer, or fails without an effect.
+	losesUnlockAnswer, failsUnlock bool
+	// Whether closing an opening fails to release its lock, which a real node does not report.
+	keepsClosedLocks bool
+	// If set, the next grant closes it, and gets no answer.
+	stallsGrant chan struct{}
 }
 
 func (p *lockingProcess) with(body func()) {
@@ -77,18 +83,43 @@ func (p *lockingProcess) Stat(context.Context, *blocktreev1.StatRequest) (*block
 }
 
 func (p *lockingProcess) LockFile(
-	_ context.Context, request *blocktreev1.LockFileRequest,
+	ctx context.Context, request *blocktreev1.LockFileRequest,
 ) (*blocktreev1.LockFileResponse, error) {
 	p.Lock()
 	defer p.Unlock()
+	if request.Kind == blocktreev1.LockKind_LOCK_KIND_NONE {
+		return p.unlock(request.OpenFile)
+	}
 	if string(request.FormerHolder) != p.holder && request.OpenFile != p.holder {
 		return nil, newFencedError()
 	}
 	p.holder = request.OpenFile
+	if stalled := p.stallsGrant; stalled != nil {
+		p.stallsGrant = nil
+		p.Unlock()
+		close(stalled)
+		<-ctx.Done()
+		p.Lock()
+		return nil, ctx.Err()
+	}
 	if p.grantCount++; p.losesAnswers && p.grantCount%2 == 1 {
 		return nil, &Error{Code: codes.Unavailable}
 	}
 	return &blocktreev1.LockFileResponse{LeaseMs: p.leaseMs, Holder: []byte(p.holder)}, nil
+}
+
+func (p *lockingProcess) unlock(holder string) (*blocktreev1.LockFileResponse, error) {
+	if p.failsUnlock || p.isDown {
+		p.failsUnlock = false
+		return nil, &Error{Code: codes.Unavailable}
+	}
+	if holder == p.holder {
+		p.holder = ""
+	}
+	if p.losesUnlockAnswer {
+		return nil, &Error{Code: codes.Unavailable}
+	}
+	return &blocktreev1.LockFileResponse{}, nil
 }
 
 func (p *lockingProcess) CloseFiles(
@@ -96,22 +127,78 @@ func (p *lockingProcess) CloseFiles(
 ) (*blocktreev1.CloseFilesResponse, error) {
 	p.Lock()
 	defer p.Unlock()
-	if contains(request.OpenFiles, p.holder) {
+	if contains(request.OpenFiles, p.holder) && !p.keepsClosedLocks {
 		p.holder = ""
 	}
 	return &blocktreev1.CloseFilesResponse{}, nil
 }
 
-func TestLockSurvivesLostAnswers(t *testing.T) {
-	process := &lockingProcess{leaseMs: 600_000, losesAnswers: true}
+func TestUnlockReleasesDespiteFailures(t *testing.T) {
+	for name, process := range map[string]*lockingProcess{
+		"a failed unlock": {failsUnlock: true}, "a lost answer": {losesUnlockAnswer: true},
+		"lost grants": {losesAnswers: true, failsUnlock: true},
+	} {
+		process.leaseMs, process.keepsClosedLocks = 600_000, true
+		lock, err := newScriptedClient(t, process).TryLock(limited(t), "/lock", nil)
+		must(t, err)
+		must(t, lock.Unlock())
+		process.with(func() {
+			if process.holder != "" {
+				t.Errorf("after %s, the holder is %q", name, process.holder)
+			}
+		})
+	}
+}
+
+func TestUnlockDuringATakeover(t *testing.T) {
+	t.Parallel()
+	process := &lockingProcess{leaseMs: 600_000, keepsClosedLocks: true}
 	lock, err := newScriptedClient(t, process).TryLock(limited(t), "/lock", nil)
 	must(t, err)
+	// The process moves the lock to a new opening, and does not answer.
+	moved := make(chan struct{})
+	process.with(func() { process.stallsGrant = moved })
+	<-moved
 	must(t, lock.Unlock())
 	process.with(func() {
-		if process.grantCount < 4 || process.holder != "" {
-			t.Errorf("after %d grants, the holder is %q", process.grantCount, process.holder)
+		if process.holder != "" {
+			t.Errorf("the holder is %q", process.holder)
 		}
 	})
+}
+
+func TestUnconfirmedUnlockFails(t *testing.T) {
+	t.Parallel()
+	process := &lockingProcess{leaseMs: 600_000}
+	lock, err := newScriptedClient(t, process).TryLock(limited(t), "/lock", nil)
+	must(t, err)
+	process.with(func() { process.isDown = true })
+	err = lock.Unlock()
+	if expectReason(t, err, "PEER_UNREACHABLE"); !newError(err).MayBeDone {
+		t.Errorf("%v is certain", err)
+	}
+}
+
+func TestLockOfAReplacedFileIsWithdrawn(t *testing.T) {
+	t.Parallel()
+	client, ctx := newDomain(t, 1).client(), limited(t)
+	renamed, err := client.Lock(ctx, "/renamed", nil)
+	must(t, err)
+	must(t, client.Rename(ctx, "/renamed", "/elsewhere"))
+	removed, err := client.HoldFile(ctx, "/removed", nil)
+	must(t, err)
+	must(t, client.Remove(ctx, "/removed"))
+	replaced, err := client.Lock(ctx, "/replaced", nil)
+	must(t, err)
+	must(t, client.WriteFile(ctx, "/replaced", []byte("new")))
+	for _, lock := range []*Lock{removed, replaced} {
+		<-lock.Done()
+		if lock.IsHeld() || lock.WaitUntilHeld(ctx) {
+			t.Errorf("%s is held", lock.path)
+		}
+		expectReason(t, lock.Unlock(), "FENCED")
+	}
+	must(t, renamed.Unlock())
 }
 
 func TestLostLocksAreReported(t *testing.T) {

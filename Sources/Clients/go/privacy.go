@@ -95,7 +95,7 @@ func appendPaths(paths []string, message protoreflect.Message) []string {
 				}
 			case protoreflect.StringKind:
 				switch name {
-				case "path", "existing", "from", "to", "source", "scope":
+				case "path", "existing", "from", "to", "source", "scope", "directory":
 					paths = append(paths, value.String())
 				case "open_file", "open_files", "actor", "actors":
 					if node := nodeOf(value.String()); node != "" {
