@@ -20,7 +20,7 @@ PACKAGE_PACKAGES := dpkg-dev git python3 xz-utils
 PACKAGE_TEST_PACKAGES := debootstrap gcc libc6-dev systemd-container
 IMAGE_TEST_PACKAGES := curl debootstrap iproute2 iptables netavark podman python3-dotenv python3-yaml runc
 BENCH_PACKAGES := curl golang-go golang-google-grpc-dev openssl
-CLUSTER_BENCH_PACKAGES := golang-etcd-server-dev golang-go golang-google-grpc-dev openssl python3 python3-venv
+CLUSTER_BENCH_PACKAGES := $(GO_PACKAGES) golang-etcd-server-dev openssl python3 python3-venv
 # sshd is only unpacked, so the library that it needs, libwrap0, is listed here.
 EVERYDAY_BENCH_PACKAGES := fuse3 iproute2 libwrap0 linux-perf openssh-client protobuf-compiler python3 python3-venv rclone sshfs
 EFFICIENCY_BENCH_PACKAGES := gcc golang-go golang-google-grpc-dev iproute2 openssl protobuf-compiler python3 python3-venv
@@ -410,7 +410,7 @@ check-go: ## Checks the format of all Go code, and the Go client and programs wi
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); \
 		[ -z "$$unformatted" ] || { echo "Run \`make format\`: $$unformatted" >&2; exit 1; }
 	scripts/go vet example.org/blocktree example.org/blocktree/examples/letter example.org/blocktree/examples/shout
-	scripts/go vet ./Tests/System/Clients/drivers/go ./scripts/grpcload ./Sources/Examples/hello
+	scripts/go vet ./Tests/System/Clients/drivers/go ./scripts/clusterload ./scripts/grpcload ./Sources/Examples/hello
 
 .PHONY: check-imports
 check-imports: ## Checks that modules import only what scripts/imports.txt allows them.

@@ -79,6 +79,23 @@ struct ClusterBenchTests {
     #expect(try FileManager.default.contentsOfDirectory(atPath: scratch.path) == [])
   }
 
+  @Test("the benchmark measures transactions and snapshots from Go", .needs("grpc-go"))
+  func transactions() async throws {
+    let programs = try Scratch()
+    defer { withExtendedLifetime(programs) {} }
+    try await Program.succeed(
+      Installed.path("scripts/go"),
+      ["build", "-o", "\(programs.path)/blocktreeload"]
+        + ["main", "files", "blocktree"].map { Installed.path("scripts/clusterload/\($0).go") })
+    let report = try await BenchReport.ofQuickRun([
+      "cluster", "--peer", "blocktree", "--members", "1", "--only", "transactions", "--in-flight", "1", "--etcd",
+      programs.path,
+    ])
+    let loads = ["transact", "transact.trash", "transactAcross", "transactAcross.trash", "snapshot"]
+    try report.expectMeasured(loads.map { "blocktree.\($0).1" })
+    #expect(!report.figures.contains { $0.name.hasSuffix(".failed") })
+  }
+
   @Test("the benchmark measures a watch at the leader and at another member", .soak)
   func watch() async throws {
     let report = try await BenchReport.ofQuickRun(["cluster", "--peer", "blocktree", "--only", "watch"])

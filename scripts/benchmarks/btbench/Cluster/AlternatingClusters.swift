@@ -7,7 +7,7 @@ internal import Foundation
 struct AlternatingClusters: Sendable {
   let systems: [ClusterSystem]
   let memberCount: Int
-  /// The directory with `etcd` and `etcdload`.
+  /// The directory with `etcd`, `etcdload` and `blocktreeload`.
   let etcdDirectory: String
   let setup: BenchSetup
   /// Must not exist. Removed at the end.
@@ -27,6 +27,8 @@ struct AlternatingClusters: Sendable {
     self.setup = setup
     self.directory = directory
   }
+
+  var goLoadPath: String { "\(self.etcdDirectory)/blocktreeload" }
 
   /// Runs `body` with one cluster. A failure is added to `record`, and the next call gets a new cluster. Does nothing
   /// if this system is not measured, or if its cluster could not be started before.
@@ -65,7 +67,8 @@ struct AlternatingClusters: Sendable {
     let cluster: any MeasuredCluster =
       switch system {
       case .etcd: try await EtcdCluster(self.memberCount, programs: self.etcdDirectory, directory: directory)
-      case .blocktree: try BlocktreeCluster(self.memberCount, setup: self.setup, directory: directory)
+      case .blocktree:
+        try BlocktreeCluster(self.memberCount, setup: self.setup, directory: directory, goLoad: self.goLoadPath)
       }
     do {
       try await cluster.start()

@@ -18,12 +18,16 @@ struct BlocktreeCluster: MeasuredCluster {
   let members: MemberProcesses
   private let programs: NodePrograms
   private let homeDirectory: String
+  private let goLoadPath: String
 
   private static let processTimeout = Duration.seconds(30)
   private static let statusTimeout = Duration.seconds(2)
 
-  /// - Parameter directory: on the disk to be measured; must not exist.
-  init(_ count: Int, setup: BenchSetup, directory: String) throws {
+  /// - Parameters:
+  ///   - directory: on the disk to be measured; must not exist.
+  ///   - goLoad: the program that generates the loads from Go.
+  init(_ count: Int, setup: BenchSetup, directory: String, goLoad: String = "blocktreeload") throws {
+    self.goLoadPath = goLoad
     self.members = MemberProcesses(count)
     self.programs = try NodePrograms(setup, log: "\(directory)/log")
     self.homeDirectory = directory
@@ -180,6 +184,13 @@ struct BlocktreeCluster: MeasuredCluster {
   ) {
     let first = specification.operation == .gap ? 0 : leader
     let addresses = (try? self.addresses(from: first)) ?? []
+    if specification.operation.isFromGo {
+      let own: [String] = [
+        "-profile", self.ownerProfile, "-process", self.processPath(leader), "-endpoints", addresses.first ?? "",
+        "-trash=\(specification.keepsTrash)",
+      ]
+      return (self.goLoadPath, specification.goArguments(start: start) + own)
+    }
     return (
       "\(BTBench.programDirectory)/btbench",
       [

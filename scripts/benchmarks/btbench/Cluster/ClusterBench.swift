@@ -9,6 +9,8 @@ enum ClusterPhase: String, BenchPart {
   case puts
   /// Reads of 4 KiB.
   case gets
+  /// Transactions and snapshots of small files.
+  case transactions
   /// The processor time that an idle cluster uses.
   case idle
   /// The time without successful writes after the leader was killed.
@@ -21,6 +23,32 @@ enum ClusterPhase: String, BenchPart {
 enum ClusterSystem: String, CaseIterable, Sendable, ExpressibleByArgument {
   case etcd
   case blocktree
+}
+
+/// A load that both systems get, and its row in the table.
+private struct ComparedLoad {
+  let name: String
+  let phase: ClusterPhase
+  let operation: LoadSpecification.Operation
+  /// Such a load runs only on Blocktree, and is compared with etcd's figure for the same operation.
+  var keepsTrash: Bool = false
+
+  static let all: [ComparedLoad] = [
+    ComparedLoad(name: "puts", phase: .puts, operation: .put),
+    ComparedLoad(name: "reads", phase: .gets, operation: .get),
+    ComparedLoad(name: "transactions, one directory", phase: .transactions, operation: .transact),
+    ComparedLoad(
+      name: "transactions, one directory, with the trash", phase: .transactions, operation: .transact, keepsTrash: true),
+    ComparedLoad(name: "transactions, two subdirectories", phase: .transactions, operation: .transactAcross),
+    ComparedLoad(
+      name: "transactions, two subdirectories, with the trash", phase: .transactions, operation: .transactAcross,
+      keepsTrash: true),
+    ComparedLoad(name: "snapshots of ten files", phase: .transactions, operation: .snapshot),
+  ]
+
+  func figure(of system: ClusterSystem, _ inFlight: Int) -> String {
+    "\(system).\(self.operation.rawValue)\(self.keepsTrash && system == .blocktree ? ".trash" : "").\(inFlight)"
+  }
 }
 
 /// Measures clusters in alternation: each load on one is followed by the same load on the other.
@@ -39,7 +67,7 @@ struct ClusterBench: Bench {
   let idleTime: Duration
   /// The sizes of the file loads.
   let scale: Scale
-  /// The directory with `etcd` and `etcdload`.
+  /// The directory with `etcd`, `etcdload` and `blocktreeload`.
   let etcdDirectory: String
 
   /// The duration of one failover trial. It includes the time before the leader is killed and the recovery.
@@ -48,13 +76,15 @@ struct ClusterBench: Bench {
   // MARK: Comparisons
 
   func comparisons(of figures: Figures) -> [SystemComparison] {
-    let loads = [("puts", LoadSpecification.Operation.put), ("reads", .get)].flatMap { words, operation in
-      self.inFlightCounts.flatMap { inFlight in
-        let figure = "\(operation.rawValue).\(inFlight)"
-        return [
-          Self.comparisonWithEtcd("\(words), \(inFlight) in flight", figure),
-          Self.comparisonWithEtcd("\(words), \(inFlight) in flight: 99 % within", "\(figure).p99"),
-        ]
+    var loads: [SystemComparison] = []
+    for load in ComparedLoad.all {
+      for inFlight in self.inFlightCounts {
+        for (words, suffix) in [("", ""), (": 99 % within", ".p99")] {
+          loads.append(
+            SystemComparison(
+              "\(load.name), \(inFlight) in flight\(words)", load.figure(of: .blocktree, inFlight) + suffix,
+              beside: [.init(name: "etcd", figure: load.figure(of: .etcd, inFlight) + suffix)]))
+        }
       }
     }
     return loads + [
@@ -90,13 +120,16 @@ struct ClusterBench: Bench {
         try Task.checkCancellation()
         BTBench.printProgress("run \(run) of \(self.setup.runCount): \(phase)")
         switch phase {
-        case .puts, .gets:
-          let operation: LoadSpecification.Operation = phase == .puts ? .put : .get
-          for inFlight in self.inFlightCounts {
-            for peer in order {
-              try await turns.runExclusively(peer, "\(phase), \(inFlight) in flight", &record) { cluster, record in
-                let name = "\(peer).\(operation.rawValue).\(inFlight)"
-                try await self.measureLoad(operation, inFlight, cluster, as: name, &layouts, &record.figures)
+        case .transactions where !FileManager.default.isExecutableFile(atPath: turns.goLoadPath):
+          record.addNote("\(turns.goLoadPath) is missing; run scripts/install-etcd")
+        case .puts, .gets, .transactions:
+          for load in ComparedLoad.all where load.phase == phase {
+            for inFlight in self.inFlightCounts {
+              for peer in order where peer == .blocktree || !load.keepsTrash {
+                try await turns.runExclusively(peer, "\(load.name), \(inFlight) in flight", &record) {
+                  try await self.measureLoad(
+                    load, inFlight, $0, as: load.figure(of: peer, inFlight), &layouts, &$1.figures)
+                }
               }
             }
           }
@@ -129,10 +162,10 @@ struct ClusterBench: Bench {
 
   /// Tries all layouts, and keeps the result of the best one. If a layout fails, keeps the best result so far.
   private func measureLoad(
-    _ operation: LoadSpecification.Operation, _ inFlight: Int, _ cluster: any MeasuredCluster, as name: String,
+    _ load: ComparedLoad, _ inFlight: Int, _ cluster: any MeasuredCluster, as name: String,
     _ layouts: inout [String: [LoadLayout]], _ figures: inout Figures
   ) async throws {
-    if operation == .get { try await cluster.prepareReads() }
+    if load.operation == .get { try await cluster.prepareReads() }
     var best: (summary: LoadSummary, layout: LoadLayout)?
     defer {
       if let best {
@@ -144,7 +177,8 @@ struct ClusterBench: Bench {
       let leader = try await cluster.waitForLeader()
       let summary = try await cluster.run(
         LoadSpecification(
-          operation: operation, inFlight: inFlight, layout: layout, loadMilliseconds: self.loadMilliseconds,
+          operation: load.operation, keepsTrash: load.keepsTrash, inFlight: inFlight, layout: layout,
+          loadMilliseconds: self.loadMilliseconds,
           preparationMilliseconds: self.preparationMilliseconds),
         leader: leader)
       if summary.rate > best?.summary.rate ?? 0 { best = (summary, layout) }

@@ -9,8 +9,8 @@ struct ClusterCommand: AsyncParsableCommand {
     abstract: "Measures a Blocktree cluster, and compares it with an etcd cluster.",
     discussion: """
       Both clusters run on this machine, use mutual TLS, and sync each write before they acknowledge it. Values and \
-      sectors are 4 KiB. Each load runs with one connection, several connections, and several client processes; the \
-      best result counts.
+      sectors are 4 KiB, and the files of transactions 100 bytes. Each load runs with one connection, several \
+      connections, and several client processes; the best result counts.
       The clusters alternate for each load, and the waiting cluster is paused.
       Figures are medians of all runs, with the lowest and the highest value; ratios are computed per run. The \
       programs for the comparison are optional.

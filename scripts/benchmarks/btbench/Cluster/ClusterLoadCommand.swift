@@ -40,6 +40,7 @@ struct ClusterLoadCommand: AsyncParsableCommand {
       case .put: try await load.measureCommits(inFlight: self.inFlight, connections: self.connections)
       case .get: try await load.measureReads(inFlight: self.inFlight, connections: self.connections)
       case .gap: try await load.gap(timeout: .milliseconds(self.operationTimeoutMilliseconds))
+      case .transact, .transactAcross, .snapshot: throw ValidationError("scripts/clusterload generates this load.")
       }
     print(String(decoding: try JSONEncoder().encode(result), as: UTF8.self))
   }

@@ -101,12 +101,7 @@ struct EtcdCluster: MeasuredCluster {
     // Send directly to the leader, because other members would forward each operation.
     let endpoints = specification.operation == .gap ? self.endpoints : "127.0.0.1:\(self.ports[leader].clients)"
     return (
-      "\(self.programDirectory)/etcdload",
-      [
-        "-operation", specification.operation.rawValue, "-in-flight", "\(specification.inFlight)", "-connections",
-        "\(min(specification.layout.connectionsPerProcess, specification.inFlight))", "-milliseconds",
-        "\(specification.loadMilliseconds)", "-at", "\(start)",
-      ] + self.commonArguments(endpoints)
+      "\(self.programDirectory)/etcdload", specification.goArguments(start: start) + self.commonArguments(endpoints)
     )
   }
 

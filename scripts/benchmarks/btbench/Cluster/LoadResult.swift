@@ -12,14 +12,34 @@ struct LoadSpecification: Sendable {
     case get
     /// One writer with a short timeout that retries, to find the longest time without success.
     case gap
+    /// Transactions that check and replace two files of 100 bytes, in one directory.
+    case transact
+    /// As `transact`, with the files in two subdirectories.
+    case transactAcross
+    /// Reads of ten files of 100 bytes as of one moment.
+    case snapshot
+
+    /// Whether the load for Blocktree comes from Go, like every load for etcd.
+    var isFromGo: Bool { [.transact, .transactAcross, .snapshot].contains(self) }
   }
 
   let operation: Operation
+  /// Whether Blocktree's transactions move replaced files to the trash.
+  var keepsTrash: Bool = false
   var inFlight = 1
   var layout = LoadLayout(processes: 1, connectionsPerProcess: 1)
   let loadMilliseconds: Int
   /// The time for preparations before the measurement.
   let preparationMilliseconds: Int
+
+  /// The arguments that both programs from scripts/clusterload take.
+  func goArguments(start: Int64) -> [String] {
+    [
+      "-operation", self.operation.rawValue, "-in-flight", "\(self.inFlight)", "-connections",
+      "\(min(self.layout.connectionsPerProcess, self.inFlight))", "-milliseconds", "\(self.loadMilliseconds)", "-at",
+      "\(start)",
+    ]
+  }
 }
 
 /// How a load is distributed.
