@@ -71,9 +71,7 @@ extension MountedTree {
     }
     // Ask through the owner's opening, because its own locks do not conflict.
     let file = try self.state.withLock({ $0.locks[owner] })?.file ?? self.opening(handle).file
-    guard let found = try await file.use({ try await $0.conflictingLock(against: kind, lock.domainRange) }) else {
-      return .lock(nil)
-    }
+    guard let found = try await file.conflictingLock(against: kind, lock.domainRange) else { return .lock(nil) }
     return .lock(FUSELock(found, against: lock))
   }
 

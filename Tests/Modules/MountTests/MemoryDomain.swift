@@ -93,8 +93,8 @@ final class MemoryDomain: PreparedFileTree {
     if self.refusedContents.withLock({ $0.contains(bytes) }) { throw Self.error(.resourceExhausted, .noSpace) }
   }
 
-  /// Without the requests for free space, which depend on the time.
-  var calls: [String] { self.asked.withLock { $0 }.filter { $0 != "room" } }
+  /// Without answers, and without the requests for free space, which depend on the time.
+  var calls: [String] { self.asked.withLock { $0 }.filter { $0 != "room" && !$0.hasSuffix(".answer") } }
   var openCount: Int { self.openFiles.withLock { $0.count } }
 
   func count(_ method: String) -> Int { self.asked.withLock { $0.count { $0 == method } } }
@@ -565,6 +565,8 @@ final class MemoryFile: DomainFile {
   private let writes: Bool
   /// Nil while a write is pending, and after a failed one.
   private let lastWrite = Mutex<OpenFileChange?>(nil)
+  /// The openings that have tried to take over this one's locks.
+  private let successors = Mutex<[MemoryFile]>([])
 
   init(_ tree: MemoryDomain, _ inode: MemoryDomain.Inode, writes: Bool) {
     self.infoAtOpening = inode.info
@@ -684,10 +686,14 @@ final class MemoryFile: DomainFile {
 
   func takeOverLock(_ kind: FileLockKind, _ range: Range<UInt64>, after former: MemoryFile) async throws {
     try await self.tree.enter("file.takeLock", self)
-    let (file, lost) = (ObjectIdentifier(self), ObjectIdentifier(former))
+    let file = ObjectIdentifier(self)
+    let candidates = former.successors.withLock { successors in
+      defer { successors.append(self) }
+      return ([former] + successors).map { ObjectIdentifier($0) }
+    }
     try self.inode.state.withLock { state in
       if !state.locks.contains(where: { $0.file == file }) {
-        guard state.locks.contains(where: { $0.file == lost }) else {
+        guard let lost = state.locks.first(where: { candidates.contains($0.file) })?.file else {
           throw MemoryDomain.error(.failedPrecondition, .fenced)
         }
         for index in state.locks.indices where state.locks[index].file == lost { state.locks[index].file = file }
@@ -695,6 +701,7 @@ final class MemoryFile: DomainFile {
       state.free(range, of: file)
       state.locks.append((file, range, kind))
     }
+    try await self.tree.enter("file.takeLock.answer")
   }
 
   func conflictingLock(against kind: FileLockKind, _ range: Range<UInt64>) async throws -> FoundFileLock? {
@@ -713,6 +720,7 @@ final class MemoryFile: DomainFile {
     try Task.checkCancellation()
     self.inode.state.withLock { $0.free(range, of: ObjectIdentifier(self)) }
     try self.tree.answer("file.unlock")
+    try await self.tree.enter("file.unlock.answer")
   }
 
   func close() async { self.tree.close(self) }

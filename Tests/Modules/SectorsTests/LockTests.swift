@@ -332,7 +332,7 @@ struct LockTests {
       commit.operations = [.init(id: OperationID(session: session, sequence: 1), result: [])]
       commit.requiredLocks = [lock]
       let forwarded = try Commit(.init(commit), sectorSize: test.group.sectorSize, isFromFilesystem: true)
-      let (group, committer) = (try test.group, test.domain.process.credential)
+      let (group, committer) = (try test.group, test.domain.node.credential)
       do throws(SectorError) { _ = try await group.perform(forwarded, by: committer) } catch { return error }
       return nil
     }

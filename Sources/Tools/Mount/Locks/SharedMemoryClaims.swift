@@ -78,7 +78,7 @@ final class SharedMemoryClaims: Sendable {
       for others in [
         Self.allBytes.lowerBound..<self.ownByte.lowerBound, self.ownByte.upperBound..<Self.allBytes.upperBound,
       ] where isAlone {
-        isAlone = try await file.use { try await $0.conflictingLock(against: .exclusive, others) } == nil
+        isAlone = try await file.conflictingLock(against: .exclusive, others) == nil
       }
     } catch {
       await self.unlock(file)
