@@ -2055,6 +2055,10 @@ public nonisolated struct Blocktree_V1_WatchRequest: Sendable {
   /// only changes from now on.
   public var position: Data = Data()
 
+  /// Whether to wait while the path does not exist, instead of failing with NOT_FOUND or ending. The watch reports
+  /// CREATED when the path appears, and also for each watched name in a directory there.
+  public var acceptsAbsence: Bool = false
+
   /// --- Advanced ---
   /// If set, the call ends after the first message with events other than UNWATCHED, or after this many milliseconds, at
   /// most 60,000. For programs that cannot keep a call open.
@@ -2062,9 +2066,6 @@ public nonisolated struct Blocktree_V1_WatchRequest: Sendable {
 
   /// Whether followers accept this call even if the caller sends the metadata `blocktree-leader: only`.
   public var anyMember: Bool = false
-
-  /// Whether the watch may begin while no file has this path. It then reports when one appears.
-  public var acceptsAbsence: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2108,7 +2109,7 @@ public nonisolated struct Blocktree_V1_WatchEvent: Sendable {
   public var type: Blocktree_V1_FileType = .unspecified
 
   /// --- Advanced ---
-  /// The id of the file or directory. Generation 1 and inode 1, which no file has, if a continued watch finds its file
+  /// The id of the file or directory. Generation 1 and inode 1, which no file has, if a continued watch finds its path
   /// missing.
   public var fileID: Blocktree_V1_FileId {
     get {_fileID ?? Blocktree_V1_FileId()}
@@ -7228,9 +7229,9 @@ nonisolated extension Blocktree_V1_WatchRequest: SwiftProtobuf.Message, SwiftPro
     if lhs.path != rhs.path {return false}
     if lhs.recursive != rhs.recursive {return false}
     if lhs.position != rhs.position {return false}
+    if lhs.acceptsAbsence != rhs.acceptsAbsence {return false}
     if lhs.waitMs != rhs.waitMs {return false}
     if lhs.anyMember != rhs.anyMember {return false}
-    if lhs.acceptsAbsence != rhs.acceptsAbsence {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

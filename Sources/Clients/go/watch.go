@@ -74,6 +74,8 @@ func (e *WatchEvent) Sys() interface{} { return e.message }
 type WatchOptions struct {
 	// Recursive says whether to watch everything below the directory, up to 200,000 names.
 	Recursive bool
+	// MissingOK says whether to wait while the path does not exist, instead of failing or ending.
+	MissingOK bool
 	// After is the last [Watch.Position] of an earlier watch of the same path, to continue there.
 	After []byte
 }
@@ -92,9 +94,10 @@ type WatchOptions struct {
 // continues at any process that serves the path, and tries that until the context ends. If it cannot tell what has
 // changed meanwhile, it reports [NamesChanged] or [ChangesLost]. Some changes can be reported twice.
 //
-// The watch ends without an error when a watched directory was removed or renamed, unless that happened while there
-// was no connection. A watch of a file continues after its removal, and reports when a file gets the path again. To end
-// a watch, cancel the context. The options may be nil.
+// The watch follows its path: after a swap of a symbolic link or directory, it reports [Changed] for a file or
+// [ChangesLost] for a directory. A watch of a file continues after its removal. If a watched directory is gone for two
+// seconds, the watch ends, with an error only if it had no connection then. To end a watch, cancel the context. The
+// options may be nil.
 func (c *Client) Watch(ctx context.Context, path string, options *WatchOptions) *Watch {
 	watch := &Watch{client: c, ctx: ctx, path: path, pause: watchPauseMin}
 	if options != nil {
@@ -171,7 +174,9 @@ func (w *Watch) connect() (*blocktreev1.WatchResponse, error) {
 	var report *blocktreev1.WatchResponse
 	operation := operation{path: w.path, subject: w.path, isRepeatable: true, class: longCall}
 	err := w.client.perform(ctx, operation, func(a *attempt) error {
-		request := &blocktreev1.WatchRequest{Path: a.path, Recursive: w.options.Recursive, Position: w.position}
+		request := &blocktreev1.WatchRequest{
+			Path: a.path, Recursive: w.options.Recursive, AcceptsAbsence: w.options.MissingOK, Position: w.position,
+		}
 		stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Watch(ctx, request, checkedByAnswer{})
 		if err != nil {
 			return err

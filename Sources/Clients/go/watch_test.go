@@ -81,6 +81,14 @@ func TestWatch(t *testing.T) {
 	if missing := client.Watch(ctx, "/inbox", nil); missing.Next() || !errors.Is(missing.Err(), fs.ErrNotExist) {
 		t.Errorf("a missing directory gives %v", missing.Err())
 	}
+	waiting := &changeReader{Watch: client.Watch(ctx, "/inbox", &WatchOptions{MissingOK: true})}
+	if !waiting.Next() {
+		t.Fatalf("a watch that may wait gives %v", waiting.Err())
+	}
+	must(t, client.Mkdir(ctx, "/inbox"))
+	if event := waiting.next(t, Created); event.Path != "/inbox" {
+		t.Errorf("the new directory is %+v", event)
+	}
 }
 
 func TestErrorsThatEndAWatch(t *testing.T) {

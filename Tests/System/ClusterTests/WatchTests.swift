@@ -164,9 +164,10 @@ struct WatchTests {
   func command() async throws {
     try await DaemonCluster.with(1) { cluster in
       try await cluster.withClient { client in
-        try await client.makeDirectory("/in")
-        let program = try cluster.startBtrpc(at: 0, "watch", "/in")
+        let program = try cluster.startBtrpc(at: 0, "watch", "/in", "--missing-ok")
         #expect(try await program.line() == "watching   /in")
+        try await client.makeDirectory("/in")
+        #expect(try await program.line() == "created    /in")
         try await client.write(Array("text".utf8), to: "/in/one")
         #expect(try await program.line() == "created    /in/one")
         try await client.rename("/in/one", to: "/in/two")

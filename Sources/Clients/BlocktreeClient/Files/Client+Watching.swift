@@ -23,23 +23,26 @@ extension Client {
   /// changed meanwhile, it reports ``WatchEvent/Kind/names`` or ``WatchEvent/Kind/lost``. Some changes can be reported
   /// twice.
   ///
-  /// Returns when a watched directory was removed or renamed. If that happened without a connection, throws an error
-  /// with the reason ``BlocktreeError/Reason/notFound``, or reports ``WatchEvent/Kind/lost`` if the path exists again.
-  /// A watch of a file continues after its removal, and reports the next file there. To end a watch, cancel the task.
+  /// The watch follows its path. After a swap of a symbolic link or directory, it reports ``WatchEvent/Kind/changed``
+  /// for a file or ``WatchEvent/Kind/lost`` for a directory. A watch of a file continues after its removal. If a
+  /// watched directory is gone for two seconds, the call returns, or throws ``BlocktreeError/Reason/notFound`` after a
+  /// lost connection. To end a watch, cancel the task.
   ///
   /// - Parameters:
   ///   - path: the caller must be permitted to list the directory, or to know about the file.
   ///   - recursive: whether to watch everything below the directory, up to 200,000 names.
+  ///   - acceptsAbsence: whether to wait while the path does not exist, instead of failing or returning.
   ///   - position: the last position of an earlier watch of the same path, to continue there.
   ///   - body: called with the changes. While it runs, further changes are collected. Its errors end the watch.
   public func watch(
-    _ path: String, recursive: Bool = false, after position: WatchPosition? = nil,
+    _ path: String, recursive: Bool = false, acceptsAbsence: Bool = false, after position: WatchPosition? = nil,
     _ body: @Sendable @escaping (WatchEvents) async throws -> Void
   ) async throws {
     var request: Blocktree_V1_WatchRequest = .init()
     (request.path, request.recursive, request.position) = (
       try self.treePath(path), recursive, Data(position?.bytes ?? [])
     )
+    request.acceptsAbsence = acceptsAbsence
     try await self.watch(request) { message in
       let report: WatchEvents = try WatchEvents(message)
       // The caller's code may compute for long, which must not delay the connection.

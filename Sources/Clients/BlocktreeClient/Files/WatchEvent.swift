@@ -25,7 +25,8 @@ public struct WatchEvent: Hashable, Sendable {
     /// After a lost connection, it is unknown which names were removed from this directory or renamed. List it again,
     /// with all directories in it.
     public static let names = Kind(rawValue: "names")
-    /// It is unknown what has changed since the last position. Read everything again.
+    /// It is unknown what has changed since the last position, or the path leads to another directory. Read
+    /// everything again.
     public static let lost = Kind(rawValue: "lost")
     /// Changes in this directory are not reported, because other processes serve it. Watch its path as well.
     public static let unwatched = Kind(rawValue: "unwatched")

@@ -74,9 +74,10 @@ type FilesystemServiceClient interface {
 	// arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
 	// to continue, at any node that serves the path.
 	//
-	// The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
-	// or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
-	// again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+	// The caller must be permitted to list the directory, or to call Stat for the file. The watch follows its path: after
+	// a swap of a symbolic link or directory, it reports CHANGED for a file or CHANGES_LOST for a directory.
+	// If a watched directory is gone for two seconds, the call ends without an error, unless it `accepts_absence`.
+	// docs/services-reference.md#the-watch-call has the rules for rare cases.
 	//
 	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
 	// other calls. PERMISSION_DENIED for anonymous callers.
@@ -944,9 +945,10 @@ type FilesystemServiceServer interface {
 	// arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
 	// to continue, at any node that serves the path.
 	//
-	// The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
-	// or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
-	// again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+	// The caller must be permitted to list the directory, or to call Stat for the file. The watch follows its path: after
+	// a swap of a symbolic link or directory, it reports CHANGED for a file or CHANGES_LOST for a directory.
+	// If a watched directory is gone for two seconds, the call ends without an error, unless it `accepts_absence`.
+	// docs/services-reference.md#the-watch-call has the rules for rare cases.
 	//
 	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
 	// other calls. PERMISSION_DENIED for anonymous callers.

@@ -77,6 +77,27 @@ extension EverydayWork {
     }
   }
 
+  func watchedPaths() async throws {
+    let (link, reported) = (self.path("watched-link"), ReportedKinds())
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      group.addTask {
+        try await self.bob.watch(link, acceptsAbsence: true) { reported.add($0.events.map(\.kind)) }
+        throw TestError("the watch has ended")
+      }
+      group.addTask {
+        try await reported.wait(for: [])
+        for (target, kind) in [("watched-1", WatchEvent.Kind.created), ("watched-2", .lost)] {
+          try await self.ann.makeDirectory(self.path(target))
+          try await self.ann.makeSymbolicLink(link + ".new", to: target)
+          _ = try await self.ann.rename(link + ".new", to: link)
+          try await reported.wait(for: [kind])
+        }
+      }
+      try await group.next()
+      group.cancelAll()
+    }
+  }
+
   func resumedWatches() async throws {
     struct FirstReport: Error { let report: WatchEvents }
     func resume(after position: WatchPosition?) async throws -> WatchEvents {

@@ -7,7 +7,7 @@ enum TopologyCheck: CaseIterable {
   case route, plainClient, clusterOfPath, webDAV
   case writes, renames, renameIntoSubfolder, hardLinks, symbolicLinks, trash, versions, emptiedAtQuota
   case snapshots, transactions, transactionsInSubfolder
-  case removedOpenFile, replacedOpenFile, locks, watches, resumedWatches, leases
+  case removedOpenFile, replacedOpenFile, locks, watches, watchedPaths, resumedWatches, leases
   case permissions, sealedReads, revokedKey, shares, publicLinks, newUser
   case restarts
 
@@ -39,6 +39,7 @@ enum TopologyCheck: CaseIterable {
     case .replacedOpenFile: try await work.replacedOpenFile()
     case .locks: try await work.locks()
     case .watches: try await work.watches()
+    case .watchedPaths: try await work.watchedPaths()
     case .resumedWatches: try await work.resumedWatches()
     case .leases: try await work.leases(attemptCount: mustFail ? 10 : 6_000)
     case .permissions: try await work.permissions()

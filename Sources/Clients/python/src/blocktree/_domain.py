@@ -385,18 +385,23 @@ class Domain:
             if is_usable:
                 return lock
 
-    def watch(self, path: Path, *, recursive: bool = False, position: bytes = b"") -> Watch:
+    def watch(self, path: Path, *, recursive: bool = False, missing_ok: bool = False, position: bytes = b"") -> Watch:
         """Yields the changes of a file, or of a directory and the names in it, as they happen.
 
         The watch begins with this call, and its first report confirms that it has begun. After a failure, the watch
-        continues at another process, and may repeat events. It ends when a watched directory was removed or renamed. To
-        continue an earlier watch, pass the `position` of its last report.
+        continues at another process, and may repeat events. It follows its path when a symbolic link or directory is
+        swapped, and ends when a watched directory is gone. With `missing_ok`, it waits while the path does not exist.
+        To continue an earlier watch, pass the `position` of its last report.
         """
-        return _watch.watch(self._router, self.timeout, os.fsdecode(path), recursive, position)
+        options: fs.WatchRequest = fs.WatchRequest(recursive=recursive, accepts_absence=missing_ok, position=position)
+        return _watch.watch(self._router, self.timeout, os.fsdecode(path), options)
 
-    def watch_async(self, path: Path, *, recursive: bool = False, position: bytes = b"") -> Watch:
+    def watch_async(
+        self, path: Path, *, recursive: bool = False, missing_ok: bool = False, position: bytes = b""
+    ) -> Watch:
         """Watches as `watch` does, but does not block. The watch begins with `async with` or `async for`."""
-        return _watch.watch(self._router, self.timeout, os.fsdecode(path), recursive, position, is_lazy=True)
+        options: fs.WatchRequest = fs.WatchRequest(recursive=recursive, accepts_absence=missing_ok, position=position)
+        return _watch.watch(self._router, self.timeout, os.fsdecode(path), options, is_lazy=True)
 
     # Services
 

@@ -123,10 +123,10 @@ def restore_paths(report: fs.WatchResponse, asked: str, path: str) -> None:
             event.former_path = restored(event.former_path)
 
 
-def watch(router: Router, timeout: float, path: str, recursive: bool, position: bytes, is_lazy: bool = False) -> Watch:
+def watch(router: Router, timeout: float, path: str, options: fs.WatchRequest, is_lazy: bool = False) -> Watch:
     """Begins a watch now, or with `is_lazy` at its first use. Errors are raised by `next`."""
     cancellation = Cancellation()
-    reports = follow(router, timeout, path, recursive, position, cancellation)
+    reports = follow(router, timeout, path, options, cancellation)
     if is_lazy:
         return Watch(reports, cancellation, has_begun=False)
 
@@ -142,22 +142,25 @@ def watch(router: Router, timeout: float, path: str, recursive: bool, position: 
         return Watch(resume(next(reports, None)), cancellation)
     except FileNotFoundError:
         # The program may create the file before it asks for the first report.
-        return Watch(follow(router, timeout, path, recursive, position, cancellation), cancellation)
+        return Watch(follow(router, timeout, path, options, cancellation), cancellation)
     except Error as error:
         return Watch(resume(error), cancellation)
 
 
 def follow(
-    router: Router, timeout: float, path: str, recursive: bool, position: bytes, cancellation: Cancellation
+    router: Router, timeout: float, path: str, options: fs.WatchRequest, cancellation: Cancellation
 ) -> Generator[fs.WatchResponse, None, None]:
     """Yields the reports of processes, and continues after the last one that the caller has handled."""
+    position: bytes = options.position
     has_begun = False
     may_retry_redirect: bool = False
     pause = PAUSE_MIN
     call: Any = None
 
     def send(connection: Connection, asked: str, _: OperationId | None, left: float) -> tuple[Any, Any, str]:
-        request = fs.WatchRequest(path=asked, recursive=recursive, position=position)
+        request: fs.WatchRequest = fs.WatchRequest()
+        request.CopyFrom(options)
+        request.path, request.position = asked, position
         stream = Stream(connection, WATCH, request)
         cancellation.on_cancel(stream.cancel)
         return stream, stream.first(left), asked

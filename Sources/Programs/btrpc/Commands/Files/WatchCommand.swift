@@ -19,14 +19,14 @@ struct WatchCommand: ClientCommand {
         btrpc watch /inbox --once -- ./import.sh
 
       The first line says that the watch has begun. Each further line has the kind of a change, and the path. The \
-      watch continues until you press Ctrl-C, or until the directory is removed or renamed. After an outage, it \
-      reports the changes that it missed. The kinds are:
+      watch follows its path when a symbolic link or directory is swapped. It continues until you press Ctrl-C, or \
+      until the directory is gone. After an outage, it reports the changes that it missed. The kinds are:
 
         created, changed, removed   a file or directory
         renamed                     followed by the old and the new path
         attributes                  the mode, owner, times or other attributes
         names                       after an outage: list this directory again
-        lost                        after an outage: anything may have changed
+        lost                        after an outage or swap: read everything again
         unwatched                   another cluster serves this directory, so
                                     watch it separately
 
@@ -55,6 +55,9 @@ struct WatchCommand: ClientCommand {
 
   @Flag(name: .shortAndLong, help: "Watch everything below the directory, up to 200,000 names.")
   var recursive = false
+
+  @Flag(name: .customLong("missing-ok"), help: "Wait while the path does not exist, instead of failing or ending.")
+  var acceptsAbsence: Bool = false
 
   @Flag(help: "Run the command on only one of several machines that watch the path.")
   var once = false
@@ -127,17 +130,24 @@ struct WatchCommand: ClientCommand {
       guard let runner = Self.commandRunner else { return try await self.printChanges(client) }
       var state: RemotePath? = self.state
       if self.once, state == nil {
-        state = try await WatchState.filePath(for: self.path, self.command, recursive: self.recursive, client)
+        state = try await WatchState.filePath(
+          for: self.path, self.command, recursive: self.recursive, acceptsAbsence: self.acceptsAbsence, client)
       }
       guard let path = state else {
-        let (path, isRecursive) = (self.path.text, self.recursive)
         let position = self.after.flatMap { WatchPosition($0) }
         return try await runner.run(.init(quietTime: .seconds(self.settle.seconds)), client) { handle in
-          try await client.watch(path, recursive: isRecursive, after: position, handle)
+          try await self.watch(client, after: position, handle)
         }
       }
       try await self.runOnce(runner, WatchState(client: client, path: path.text))
     }
+  }
+
+  private func watch(
+    _ client: Client, after position: WatchPosition?, _ handle: @escaping ChangeCommandRunner.ReportHandler
+  ) async throws {
+    try await client.watch(
+      self.path.text, recursive: self.recursive, acceptsAbsence: self.acceptsAbsence, after: position, handle)
   }
 
   // MARK: Printing
@@ -157,7 +167,7 @@ struct WatchCommand: ClientCommand {
   private func printChanges(_ client: Client) async throws {
     let (isJSON, path) = (self.options.json, self.path.text)
     let hasBegun = LatchingFlag()
-    try await client.watch(path, recursive: self.recursive, after: self.after.flatMap { WatchPosition($0) }) { report in
+    try await self.watch(client, after: self.after.flatMap { WatchPosition($0) }) { report in
       var lines = report.events.map { event in
         ChangeJSON(
           kind: event.kind.rawValue, path: event.path, formerPath: event.formerPath, id: event.id.description,
@@ -186,7 +196,7 @@ struct WatchCommand: ClientCommand {
 
   /// Watches and runs the command while this machine has the lock on the shared file.
   private func runOnce(_ runner: ChangeCommandRunner, _ state: WatchState) async throws {
-    let (path, isRecursive) = (self.path.text, self.recursive)
+    let path: String = self.path.text
     let changes = ChangeCommandRunner.SharedChanges(quietTime: .seconds(self.settle.seconds))
     // Like any watch, fail if no process can be reached at the start.
     do { _ = try await state.client.stat(state.path) } catch let error as BlocktreeError where !error.isOutage {}
@@ -200,7 +210,7 @@ struct WatchCommand: ClientCommand {
             let position = changes.resume() ?? stored.position
             try await withErrorPath(path) {
               try await runner.run(changes, state.client) { handle in
-                try await state.client.watch(path, recursive: isRecursive, after: position, handle)
+                try await self.watch(state.client, after: position, handle)
               } note: { position, hasRun in
                 try await state.storePosition(position, hasRun: hasRun)
               }

@@ -33,13 +33,14 @@ final class WatchState: Sendable {
   /// Chooses the file. A shared folder contains it, because the members may have no access above the folder. An
   /// existing file next to the folder stays in use.
   static func filePath(
-    for watched: RemotePath, _ command: [String], recursive: Bool, _ client: Client
+    for watched: RemotePath, _ command: [String], recursive: Bool, acceptsAbsence: Bool, _ client: Client
   ) async throws -> RemotePath? {
     guard let outer = self.defaultFilePath(nextTo: watched, command, recursive: recursive) else { return nil }
     do {
       _ = try await client.stat(outer.text)
       return outer
     } catch let error as BlocktreeError where LookupFailure(error) != .unknown {
+      if acceptsAbsence, try await !client.exists(watched.text) { return outer }
       guard try await client.stat(watched.text).share != nil, try await client.access(to: watched.text).callerMayWrite
       else { return outer }
       return watched.appending(self.innerPrefix + self.digest(command, recursive: recursive))

@@ -20,7 +20,8 @@ extension FilesystemServiceHandler {
     // Our client library watches at the leader, which learns of changes first. Plain gRPC clients may call any member.
     if self.runner.sendsToLeader(call), !request.anyMember { try await self.filesystem.role.refuseIfFollowing() }
     let options = WatchRequest(
-      path, isRecursive: request.recursive, after: Array(request.position), wait: request.waitMs == 0 ? nil : wait)
+      path, isRecursive: request.recursive, after: Array(request.position), wait: request.waitMs == 0 ? nil : wait,
+      acceptsAbsence: request.acceptsAbsence)
     try await race {
       try await self.parts.watches.watch(
         options, for: call.caller, confirm: { try self.runner.confirmCaller(call) },

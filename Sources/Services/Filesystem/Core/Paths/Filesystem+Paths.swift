@@ -40,6 +40,8 @@ struct ResolvedPath: Sendable {
   var isClosedInTrash: Bool = false
   /// Whether the caller may know the found directory only because one of its shares lies below.
   var leadsToShare: Bool = false
+  /// The symbolic links that were followed.
+  var links: [FileID] = []
 
   /// The ids of the directories on the way. Used to check that a directory is not moved into itself.
   var directories: [FileID] { self.way.map(\.fileID) }
@@ -138,6 +140,7 @@ extension Filesystem {
     var mayFollow = true
     let standIn: StandIn = StandIn(self, for: caller)
     var isClosedInTrash: Bool = false
+    var links: [FileID] = []
     /// Checks the permissions of the current directory.
     func pass(_ record: InodeRecord, _ access: inout PathAccess) throws(FilesystemError) -> (
       mayKnowNames: Bool, isLetIn: Bool
@@ -185,7 +188,7 @@ extension Filesystem {
           parentWithinHome: way.directories.dropLast().last, nameWithinHome: nil,
           found: .init(state: directory, entry: nil),
           access: access, way: way.directories, path: try way.path(),
-          callerHoldsKey: way.callerHoldsKey, firstCompromisedEntry: way.firstCompromisedEntry)
+          callerHoldsKey: way.callerHoldsKey, firstCompromisedEntry: way.firstCompromisedEntry, links: links)
       }
       if directory.key == nil {
         try await self.redirectForMissingKey(
@@ -229,7 +232,7 @@ extension Filesystem {
           access: access,
           way: way.directories, path: try way.path(name),
           callerHoldsKey: way.callerHoldsKey, firstCompromisedEntry: way.firstCompromisedEntry,
-          parentName: parentName, shareLocation: way.shareLocation(access), wayRecords: way.records)
+          parentName: parentName, shareLocation: way.shareLocation(access), wayRecords: way.records, links: links)
       }
       try await self.requireNotDrainStaging(entry, in: directory, for: caller)
       let state = try await self.state(of: entry)
@@ -242,7 +245,7 @@ extension Filesystem {
           way: way.directories, path: try way.path(name), callerHoldsKey: way.callerHoldsKey && entry.key != nil,
           firstCompromisedEntry: way.firstCompromisedEntry, isFoundKeyCompromised: isCompromised,
           parentName: parentName, shareLocation: way.shareLocation(access), wayRecords: way.records,
-          isInTrash: isInTrash, isClosedInTrash: isClosedInTrash)
+          isInTrash: isInTrash, isClosedInTrash: isClosedInTrash, links: links)
       }
       if isInTrash, try await !self.hooks.isOpenInTrash(place(), to: caller, in: self) {
         guard way.callerHoldsKey, entry.key != nil else { throw .permissionDenied }
@@ -261,6 +264,7 @@ extension Filesystem {
           try await self.requireEntryRemoved(entry, from: directory)
           return nil
         }
+        links.append(state.fileID)
         try follow(target, mayPass: mayPass)
       default:
         guard isLast, entry.type == .directory || !way.position.needsDirectory else {

@@ -64,10 +64,11 @@ struct DirectoryWatch: Sendable {
 
   /// Reads all names.
   ///
-  /// - Returns: events for directories that other processes serve.
-  mutating func load() async throws(FilesystemError) -> [WatchEvent] {
+  /// - Parameter reportsNames: whether to report each name as created.
+  /// - Returns: also events for directories that other processes serve.
+  mutating func load(reportsNames: Bool) async throws(FilesystemError) -> [WatchEvent] {
     var events: [WatchEvent] = []
-    try await self.load([self.names.root], reportsNames: false, into: &events)
+    try await self.load([self.names.root], reportsNames: reportsNames, into: &events)
     return events
   }
 
@@ -116,7 +117,7 @@ struct DirectoryWatch: Sendable {
     do throws(FilesystemError) {
       // Retry if the directory changes between reading its record and its sectors.
       return try await Retry.onConflict { () throws(FilesystemError) -> Listing? in
-        let (state, known, filter) = try await self.watches.listableDirectory(
+        let (state, known, filter, _) = try await self.watches.listableDirectory(
           directory == self.names.root ? FileReference(path) : FileReference(path, .init(directory)), for: self.caller)
         guard known.record.fileID == directory else { throw .notFound }
         let content: ContentPart = known.record.content.part

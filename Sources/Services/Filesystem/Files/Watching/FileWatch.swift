@@ -13,6 +13,8 @@ struct FileWatch: Sendable {
   private var known: (file: FileID, type: FileType, version: Version)?
   /// The directory that contains the file's name.
   private var parent: FileID?
+  /// The symbolic links on the path.
+  private(set) var links: [FileID] = []
 
   init(_ path: TreePath, for caller: CallerIdentity, in filesystem: Filesystem) {
     self.filesystem = filesystem
@@ -21,6 +23,8 @@ struct FileWatch: Sendable {
   }
 
   func covers(_ file: FileID) -> Bool { file == self.known?.file || file == self.parent }
+
+  var isAbsent: Bool { self.known == nil }
 
   /// The type of the file that was reported last.
   var type: FileType { self.known?.type ?? .file }
@@ -44,7 +48,7 @@ struct FileWatch: Sendable {
       let (place, _, known, _) = try await self.filesystem.resolveExistingFile(
         self.path, for: self.caller, follow: true, needsMember: true)
       try self.filesystem.requirePermission([], of: known.record, at: place, for: self.caller)
-      self.parent = place.parentWithinHome?.fileID
+      (self.parent, self.links) = (place.parentWithinHome?.fileID, place.links)
       self.known = (known.record.fileID, known.record.attributes.part.type, known.record.version)
     } catch {
       guard allowsAbsence, Self.meansAbsence(error) else { throw error }
@@ -53,6 +57,7 @@ struct FileWatch: Sendable {
       let place: ResolvedPath? = try? await self.filesystem.resolvedPath(
         of: self.path, for: self.caller, follow: true, needsMember: true)
       self.parent = place?.parentWithinHome?.fileID ?? self.parent
+      self.links = place?.links ?? self.links
     }
   }
 

@@ -54,6 +54,8 @@ package enum WatchLimits {
   package static let waitMax = Duration.seconds(60)
   /// How often to look for changes that the cluster's own log does not show, and to check the caller's permission.
   static let checkInterval = Duration.seconds(2)
+  /// How long a watch waits for another directory before it ends, so that it survives a swap by two renames.
+  static let replacementWait: Duration = .seconds(2)
   /// The shortest pause between two reads of the log is this, times the number of watches at the process.
   static let pausePerWatch = Duration.microseconds(10)
   /// If a pause would be shorter than this, there is none.

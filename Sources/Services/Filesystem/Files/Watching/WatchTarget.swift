@@ -17,9 +17,9 @@ struct WatchTarget: Hashable, Sendable {
 
   /// The target in a saved position that names none.
   static let unrecorded: WatchTarget = WatchTarget(rawValue: 0)
-  /// A watched file that does not exist.
+  /// A path that leads nowhere, in a watch that waits for it.
   static let absent: WatchTarget = WatchTarget(.absent, hashing: [])
-  /// A watched directory whose removal was reported.
+  /// A watched directory whose removal was reported, in a watch that ends for that reason.
   static let removedDirectory: WatchTarget = WatchTarget(.directory, hashing: [])
 
   let rawValue: UInt32

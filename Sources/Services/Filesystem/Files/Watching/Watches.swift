@@ -11,7 +11,8 @@ package struct Watches: Sendable {
 
   /// Reports the changes of a file, or of a directory and the files in it.
   ///
-  /// Returns when a watched directory was removed or renamed, and at the end of `wait`.
+  /// The watch follows its path to other files and directories. It returns at the end of `wait`, and when a watched
+  /// directory is gone without a replacement, unless the request accepts absence.
   ///
   /// - Parameters:
   ///   - confirm: throws if the caller's credential is no longer valid. Called before each report.
@@ -70,14 +71,19 @@ package struct Watches: Sendable {
     }
   }
 
-  /// A directory that a caller may list, its newest version, and the filter for its names, if the caller needs one.
+  /// A directory with its newest version, the filter for its names if the caller needs one, and the symbolic links on
+  /// its path.
+  typealias ListableDirectory = (
+    state: InodeState, known: InodeState.VerifiedVersion, filter: ListingFilter?, links: [FileID]
+  )
+
+  /// Finds a directory that a caller may list.
   ///
   /// - Throws: `permissionDenied`, `notFound`, `notDirectory`; a redirect if other processes serve the directory.
   func listableDirectory(
     _ path: FileReference, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> (state: InodeState, known: InodeState.VerifiedVersion, filter: ListingFilter?) {
-    try await self.core.retryingPathLookup {
-      () throws(FilesystemError) -> (state: InodeState, known: InodeState.VerifiedVersion, filter: ListingFilter?)? in
+  ) async throws(FilesystemError) -> ListableDirectory {
+    try await self.core.retryingPathLookup { () throws(FilesystemError) -> ListableDirectory? in
       guard
         let (place, state, known, _) = try await self.core.attemptFileLookup(
           path, for: caller, follow: true, needsMember: true)
@@ -89,7 +95,7 @@ package struct Watches: Sendable {
       guard let newest = try await self.core.newestDirectoryOrStaleHome(state)?.known else { return nil }
       let filter: ListingFilter? = try ListingFilter.required(
         toList: newest.record, at: place, for: caller, in: self.core)
-      return (state, newest, filter)
+      return (state, newest, filter, place.links)
     }
   }
 }
@@ -121,14 +127,18 @@ private struct Watch {
   /// Nil if the path does not lead to a directory.
   private var directory: DirectoryWatch?
   /// Nil if the path leads to a directory.
-  private var file: FileWatch?
+  private var file: FileWatch? {
+    didSet { if self.file?.isAbsent != true { self.endTime = nil } }
+  }
   private var watchedDirectory: FileID = .rootDirectory
   private var watchedFile: FileID { self.file?.fileID ?? self.watchedDirectory }
-  /// The content id of the watched directory. Its copy has the same one after a drain.
-  private var watchedContentID: [UInt8] = []
+  /// The symbolic links on the path of the watched directory.
+  private var directoryLinks: [FileID] = []
   /// The last log entry whose changes were processed.
   private(set) var logIndex: UInt64 = 0
-  /// Whether the watch ends because the path no longer leads to the watched directory.
+  /// After the watched directory is gone: when the watch ends, unless the path leads somewhere again.
+  private var endTime: ContinuousClock.Instant?
+  /// Whether the path was still missing at `endTime`.
   private(set) var hasEnded = false
   /// The position of the last report.
   var reportedPosition: [UInt8]
@@ -156,8 +166,8 @@ private struct Watch {
   }
 
   private var target: WatchTarget {
+    if self.endTime != nil { return .removedDirectory }
     if let file { return file.target }
-    if self.hasEnded { return .removedDirectory }
     return .directory(self.watchedDirectory, showing: self.directory?.filteredNames ?? [])
   }
 
@@ -176,7 +186,9 @@ private struct Watch {
 
   /// Reads the present state. With a position, also returns the changes since then.
   mutating func begin(after position: WatchPosition?) async throws -> WatchReport? {
-    var events = try await self.load(allowsAbsence: position?.target.isOfFileWatch == true)
+    var events: [WatchEvent] = try await self.load(
+      allowsAbsence: self.request.acceptsAbsence || position?.target.isOfFileWatch == true,
+      reportsNames: position?.target == .absent)
     guard let position else {
       let changes = try await self.changesInOtherClusters(
         countMax: WatchLimits.otherClusterInodesPerCheckMax, isFirst: true)
@@ -188,9 +200,8 @@ private struct Watch {
       return self.report(events)
     }
     // If the path leads elsewhere now, the changes of the present file say nothing about what the caller knows.
-    if position.target != .unrecorded, position.target != self.target {
-      guard let file, position.target.isOfFileWatch else { return self.report(events + [self.lossEvent]) }
-      return self.report([file.event(replacing: position.target)])
+    if position.target != self.target, position.target != .unrecorded || self.target == .absent {
+      return self.report(self.events(replacing: position.target, self.watchedFile) + events)
     }
     self.logIndex = batch.lastIndex
     self.otherClusterChanges = OtherClusterChanges(since: Int64(clamping: position.time))
@@ -233,35 +244,50 @@ private struct Watch {
 
   /// Reads the watched file, or all watched names.
   ///
-  /// - Parameter allowsAbsence: whether to wait for a file if the path leads nowhere.
-  private mutating func load(allowsAbsence: Bool) async throws(FilesystemError) -> [WatchEvent] {
-    let path = self.request.path
-    return try await self.withConfirmedReads { () async throws(FilesystemError) -> [WatchEvent] in
+  /// - Parameters:
+  ///   - allowsAbsence: whether to wait if the path leads nowhere.
+  ///   - reportsNames: whether to report the names in a directory as created.
+  private mutating func load(
+    allowsAbsence: Bool, reportsNames: Bool = false
+  ) async throws(FilesystemError) -> [WatchEvent] {
+    try await self.withConfirmedReads { () async throws(FilesystemError) -> [WatchEvent] in
       // Wait until this member has applied all changes that were acknowledged before this call.
       try await self.filesystem.role.waitUntilCurrent()
       self.logIndex = self.member.changeFeed.lastIndex
-      let directory: InodeState.VerifiedVersion
-      do throws(FilesystemError) {
-        directory = try await self.watches.listableDirectory(FileReference(path), for: self.caller).known
-      } catch {
-        // The path may lead to a file. To watch a file, a caller needs no permission to read it.
-        guard error == .notDirectory || error == .permissionDenied || allowsAbsence && FileWatch.meansAbsence(error)
-        else { throw error }
-        var watch = FileWatch(path, for: self.caller, in: self.filesystem)
-        try await watch.load(allowsAbsence: allowsAbsence)
-        if error == .permissionDenied, watch.type == .directory { throw error }
-        (self.directory, self.file) = (nil, watch)
-        return []
+      return try await Retry.whileNil { () async throws(FilesystemError) -> [WatchEvent]? in
+        do throws(FilesystemError) {
+          return try await self.loadDirectory(reportsNames: reportsNames)
+        } catch {
+          // The path may lead to a file. To watch a file, a caller needs no permission to read it.
+          guard error == .permissionDenied || FileWatch.meansAbsence(error) else { throw error }
+          var watch: FileWatch = FileWatch(self.request.path, for: self.caller, in: self.filesystem)
+          try await watch.load(allowsAbsence: allowsAbsence)
+          guard watch.type == .directory else {
+            try self.watches.table.setNameCount(0, of: self.id)
+            (self.directory, self.file) = (nil, watch)
+            return []
+          }
+          if error == .permissionDenied { throw error }
+          // A directory has taken the path since the first lookup.
+          return nil
+        }
       }
-      var watch = DirectoryWatch(
-        directory.record.fileID, at: path, recursive: self.request.isRecursive, for: self.caller, self.id,
-        in: self.watches)
-      let events = try await watch.load()
-      self.watchedDirectory = directory.record.fileID
-      self.watchedContentID = directory.record.content.part.stableContentID
-      (self.directory, self.file) = (watch, nil)
-      return events
     }
+  }
+
+  private mutating func loadDirectory(reportsNames: Bool) async throws(FilesystemError) -> [WatchEvent] {
+    let found: Watches.ListableDirectory = try await self.listableDirectory()
+    let root: FileID = found.known.record.fileID
+    var watch: DirectoryWatch = DirectoryWatch(
+      root, at: self.request.path, recursive: self.request.isRecursive, for: self.caller, self.id, in: self.watches)
+    let events: [WatchEvent] = try await watch.load(reportsNames: reportsNames)
+    (self.watchedDirectory, self.directoryLinks) = (root, found.links)
+    (self.directory, self.file) = (watch, nil)
+    return events
+  }
+
+  private func listableDirectory() async throws(FilesystemError) -> Watches.ListableDirectory {
+    try await self.watches.listableDirectory(FileReference(self.request.path), for: self.caller)
   }
 
   // MARK: Continuing
@@ -277,13 +303,15 @@ private struct Watch {
   mutating func next() async throws -> WatchReport? {
     guard let batch = self.member.changeFeed.changes(after: self.logIndex) else {
       // The caller was too slow to receive the changes, and they are no longer known.
-      return self.report(try await self.load(allowsAbsence: self.file != nil) + [self.lossEvent])
+      let allowsAbsence: Bool = self.file != nil || self.request.acceptsAbsence
+      return self.report(try await self.load(allowsAbsence: allowsAbsence) + [self.lossEvent])
     }
     self.logIndex = batch.lastIndex
     var changes = self.changedInodes(batch)
-    // The log shows when the directory itself is removed. For changes of the directories above it, the path is checked
-    // at intervals.
-    var mustCheck = batch.changes.contains { $0.version == .absent && self.isWatchedFile($0.inode) }
+    let isEndDue: Bool = self.endTime.map { $0 <= .now } ?? false
+    // The log shows when the target is removed, or a link replaced. For changes of the directories on the way, the path
+    // is checked at intervals.
+    var mustCheck: Bool = isEndDue || self.changesPath(batch)
     var refilters: Bool = false
     if self.lastCheckTime + WatchLimits.checkInterval <= .now {
       self.lastCheckTime = .now
@@ -297,9 +325,10 @@ private struct Watch {
       refilters = mustCheck && self.directory?.hasFilters == true
       self.lastCheckedIndex = self.logIndex
     }
-    if mustCheck, changes.isEmpty {
-      let events = try await self.checkPath()
+    if mustCheck {
+      let events: [WatchEvent] = try await self.checkPath()
       if !events.isEmpty { return self.report(events) }
+      self.hasEnded = isEndDue
     }
     let events = try await self.events(for: changes, refilters: refilters)
     let isDue =
@@ -323,8 +352,13 @@ private struct Watch {
     return changes
   }
 
-  private func isWatchedFile(_ inode: InodeNumber) -> Bool {
-    self.watchedFile == FileID(generation: self.member.generation, inode: inode)
+  /// Whether these changes remove the watched file or directory, or affect a symbolic link on its path.
+  private func changesPath(_ batch: ChangeFeed.Batch) -> Bool {
+    let links: [FileID] = self.file?.links ?? self.directoryLinks
+    return batch.changes.contains { change in
+      let file: FileID = FileID(generation: self.member.generation, inode: change.inode)
+      return change.version == .absent && file == self.watchedFile || links.contains(file)
+    }
   }
 
   private func covers(_ file: FileID) -> Bool {
@@ -340,30 +374,40 @@ private struct Watch {
     return try await self.otherClusterChanges.find(in: watch, countMax: countMax, isFirst: isFirst, self.filesystem)
   }
 
-  /// Turns changes of inodes into events. Ends the watch if the path no longer leads to the directory.
+  /// Turns changes of inodes into events.
   private mutating func events(
     for changes: [ChangedInode], resuming resumption: DirectoryWatch.Resumption? = nil, refilters: Bool = false
   ) async throws(FilesystemError) -> [WatchEvent] {
     if changes.isEmpty, !refilters { return [] }
+    if let file { return try await self.events(of: file, resuming: resumption == nil ? [] : changes) }
     var events: [WatchEvent] = []
     do throws(FilesystemError) {
       // Take the watch out of this value, so that changing it copies nothing.
-      if var watch = self.directory.take() {
-        defer { self.directory = watch }
-        // If the leader changes, this runs twice. Events from the first time remain valid, because they are about
-        // committed data.
-        try await self.withConfirmedReads { () async throws(FilesystemError) in
-          events += try await watch.events(for: changes, resuming: resumption, refilters: refilters)
-        }
-      } else if var watch = self.file {
-        defer { self.file = watch }
-        try await self.withConfirmedReads { () async throws(FilesystemError) in
-          events += try await watch.events(resuming: resumption == nil ? [] : changes)
-        }
+      guard var watch = self.directory.take() else { return [] }
+      defer { self.directory = watch }
+      // If the leader changes, this runs twice. Events from the first time remain valid, because they are about
+      // committed data.
+      try await self.withConfirmedReads { () async throws(FilesystemError) in
+        events += try await watch.events(for: changes, resuming: resumption, refilters: refilters)
       }
     } catch {
-      events += try await self.removalOrRestart(after: error)
+      guard FileWatch.meansAbsence(error) else { throw error }
+      events += try await self.followPath()
     }
+    return events
+  }
+
+  /// Reads the watched file again.
+  private mutating func events(
+    of file: FileWatch, resuming changes: [ChangedInode] = []
+  ) async throws(FilesystemError) -> [WatchEvent] {
+    var watch: FileWatch = file
+    var events: [WatchEvent] = []
+    try await self.withConfirmedReads { () async throws(FilesystemError) in
+      events += try await watch.events(resuming: changes)
+    }
+    if watch.type == .directory { return try await self.followPath() }
+    self.file = watch
     return events
   }
 
@@ -377,53 +421,41 @@ private struct Watch {
     }
   }
 
+  // MARK: Following the path
+
   /// Checks whether the path still leads to the same file, and whether the caller may watch it.
   private mutating func checkPath() async throws(FilesystemError) -> [WatchEvent] {
-    let (path, caller) = (self.request.path, self.caller)
+    if let file { return try await self.events(of: file) }
     do throws(FilesystemError) {
-      return try await Call.worker(forwarding: .commitsAndWaitsForLeader) {
-        () async throws(FilesystemError) -> [WatchEvent] in
-        if var watch = self.file {
-          let events = try await watch.events()
-          self.file = watch
-          return events
-        }
-        let present = try await self.watches.listableDirectory(FileReference(path), for: caller).known
-        guard present.record.fileID == self.watchedFile else { throw .notFound }
-        return []
+      let found: Watches.ListableDirectory = try await self.withConfirmedReads {
+        () async throws(FilesystemError) -> Watches.ListableDirectory in try await self.listableDirectory()
       }
+      self.directoryLinks = found.links
+      if found.known.record.fileID == self.watchedDirectory { return [] }
     } catch {
-      return try await self.removalOrRestart(after: error)
+      guard FileWatch.meansAbsence(error) else { throw error }
     }
+    return try await self.followPath()
   }
 
-  /// The events for a path that no longer leads to the watched directory. If a drain has replaced the directory with
-  /// its copy, the watch continues there.
-  ///
-  /// - Throws: any other error.
-  private mutating func removalOrRestart(after error: FilesystemError) async throws(FilesystemError) -> [WatchEvent] {
-    switch error {
-    case .notFound, .notDirectory: break
-    default: throw error
-    }
-    if try await self.leadsToCopy() { return try await self.load(allowsAbsence: false) + [self.lossEvent] }
-    self.hasEnded = true
-    return [WatchEvent(.removed, self.request.path, self.watchedFile, .directory)]
+  /// Continues with the present target of the path.
+  private mutating func followPath() async throws(FilesystemError) -> [WatchEvent] {
+    let (former, formerFile): (WatchTarget, FileID) = (self.target, self.watchedFile)
+    let mayEnd: Bool = self.directory != nil && !self.request.acceptsAbsence
+    let loaded: [WatchEvent] = try await self.load(allowsAbsence: true, reportsNames: former == .absent)
+    if mayEnd, self.file?.isAbsent == true { self.endTime = .now + WatchLimits.replacementWait }
+    return self.events(replacing: former, formerFile) + loaded
   }
 
-  private func leadsToCopy() async throws(FilesystemError) -> Bool {
-    guard self.directory != nil, self.watchedFile.generation != .root else { return false }
-    do throws(FilesystemError) {
-      let record: InodeRecord = try await self.withConfirmedReads { () async throws(FilesystemError) -> InodeRecord in
-        try await self.watches.listableDirectory(FileReference(self.request.path), for: self.caller).known.record
-      }
-      return record.fileID != self.watchedFile && record.content.part.stableContentID == self.watchedContentID
-    } catch {
-      switch error {
-      case .notFound, .notDirectory, .permissionDenied: return false
-      default: throw error
-      }
+  /// The events for a caller that knows another target of the path.
+  private func events(replacing former: WatchTarget, _ formerFile: FileID) -> [WatchEvent] {
+    let path: TreePath = self.request.path
+    guard let file else {
+      return [former == .absent ? WatchEvent(.created, path, self.watchedDirectory, .directory) : self.lossEvent]
     }
+    if file.isAbsent, former == .absent || former == .removedDirectory { return [] }
+    if former.isOfFileWatch { return [file.event(replacing: former)] }
+    return [file.isAbsent ? WatchEvent(.removed, path, formerFile, .directory) : self.lossEvent]
   }
 }
 
@@ -436,11 +468,17 @@ package struct WatchRequest: Sendable {
   package var position: [UInt8]
   /// The watch ends after the first report of a change, or after this time. Nil to watch until the task is cancelled.
   package var wait: Duration?
+  /// Whether the watch waits while the path leads nowhere, instead of failing or ending.
+  package var acceptsAbsence: Bool
 
-  package init(_ path: TreePath, isRecursive: Bool = false, after position: [UInt8] = [], wait: Duration? = nil) {
+  package init(
+    _ path: TreePath, isRecursive: Bool = false, after position: [UInt8] = [], wait: Duration? = nil,
+    acceptsAbsence: Bool = false
+  ) {
     self.path = path
     self.isRecursive = isRecursive
     self.position = position
     self.wait = wait
+    self.acceptsAbsence = acceptsAbsence
   }
 }

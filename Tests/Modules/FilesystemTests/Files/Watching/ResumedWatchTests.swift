@@ -218,7 +218,7 @@ extension FilesystemError {
 
 extension Filesystem {
   /// Atomically replaces a name with a symbolic link.
-  fileprivate func point(_ link: String, to target: String) async throws {
+  func point(_ link: String, to target: String) async throws {
     // The rename of an earlier call may have failed.
     try? await self.remove("/new-link")
     _ = try await self.makeSymbolicLink(path("/new-link"), target: Array(target.utf8), self.asOwner)

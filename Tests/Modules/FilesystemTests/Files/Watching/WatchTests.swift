@@ -195,6 +195,103 @@ struct WatchTests {
     }
   }
 
+  @Test("A watch follows a swapped link or directory, at its path or above", arguments: [true, false])
+  func swap(ofLink: Bool) async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      for release in [ofLink ? "/one" : "/live", "/two"] {
+        try await filesystem.makeDirectory(release)
+        try await filesystem.makeDirectory("\(release)/sub")
+        try await filesystem.put("\(release)/file", [1])
+      }
+      if ofLink { try await filesystem.point("/live", to: "one") }
+      try await RunningWatch.with(filesystem, .init(path("/live"))) { directory in
+        try await RunningWatch.with(filesystem, .init(path("/live/sub"))) { below in
+          try await RunningWatch.with(filesystem, .init(path("/live/file"))) { file in
+            if ofLink {
+              try await filesystem.point("/live", to: "two")
+            } else {
+              _ = try await filesystem.rename(
+                path("/live"), to: path("/two"), noReplace: false, exchanges: true, filesystem.asOwner)
+            }
+            try await directory.expect("lost /live")
+            try await below.expect("lost /live/sub")
+            try await file.expect("changed /live/file")
+            try await filesystem.put(ofLink ? "/one/sub/former" : "/two/sub/former", [1])
+            try await filesystem.put("/live/sub/new", [1])
+            try await below.expect("created /live/sub/new")
+            _ = try await filesystem.write([2], to: path("/live/file"), at: 0, filesystem.asOwner)
+            try await directory.expect("changed /live/file")
+            try await file.expect("changed /live/file")
+          }
+        }
+      }
+    }
+  }
+
+  @Test("A watch survives a swap by two renames, and a change between file and directory")
+  func replacement() async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      for directory in ["/live", "/next"] { try await filesystem.makeDirectory(directory) }
+      try await filesystem.put("/file", [1])
+      var events: [String] = []
+      // The watch waits for each report, so no time passes for it between the steps.
+      struct End: Error {}
+      await #expect(throws: End.self) {
+        try await filesystem.watch(.init(path("/live")), for: InProcessDomain.owner) { report in
+          guard events.isEmpty || !report.events.isEmpty else { return }
+          events += report.events.map(\.text)
+          switch events.count {
+          case 0: try await filesystem.move("/live", to: "/old")
+          case 1: try await filesystem.move("/next", to: "/live")
+          case 2, 3:
+            _ = try await filesystem.rename(
+              path("/live"), to: path("/file"), noReplace: false, exchanges: true, filesystem.asOwner)
+          case 4: try await filesystem.put("/live/new", [1])
+          default: throw End()
+          }
+        }
+      }
+      #expect(events == ["removed /live", "lost /live", "lost /live", "lost /live", "created /live/new"])
+    }
+  }
+
+  @Test("A watch that accepts absence waits for a file or directory, also below a missing directory")
+  func absence() async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      var request = WatchRequest(path("/a/b"), acceptsAbsence: true)
+      try await filesystem.makeDirectory("/staged")
+      try await filesystem.put("/staged/old", [1])
+      try await RunningWatch.with(filesystem, request) { watch in
+        try await filesystem.makeDirectory("/a")
+        try await filesystem.put("/a/b", [1])
+        try await watch.expect("created /a/b")
+        try await filesystem.remove("/a/b")
+        try await watch.expect("removed /a/b")
+        try await filesystem.move("/staged", to: "/a/b")
+        try await watch.expect("created /a/b", "created /a/b/old")
+        try await filesystem.put("/a/b/new", [1])
+        try await watch.expect("created /a/b/new")
+        request.position = watch.position
+        try await filesystem.move("/a/b", to: "/staged")
+        try await watch.expect("removed /a/b")
+        #expect(try WatchPosition(bytes: watch.position).target == .absent)
+      }
+      try await RunningWatch.with(filesystem, request) { watch in
+        try await watch.expect("removed /a/b")
+        request.position = watch.position
+      }
+      try await filesystem.move("/staged", to: "/a/b")
+      try await RunningWatch.with(filesystem, request) { watch in
+        try await watch.expect("created /a/b", "created /a/b/old", "created /a/b/new")
+      }
+      try await filesystem.setMode("/a", 0o700)
+      await #expect(throws: FilesystemError.permissionDenied) {
+        let hidden = WatchRequest(path("/a/none"), wait: .zero, acceptsAbsence: true)
+        try await filesystem.watch(hidden, for: .principal(path("/ann"))) { _ in }
+      }
+    }
+  }
+
   @Test("Another process continues a watch, and reports what was added, changed or possibly removed meanwhile")
   func continued() async throws {
     try await InProcessDomain.withTwoFilesystems { _, one, two in

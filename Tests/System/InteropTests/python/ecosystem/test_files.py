@@ -92,6 +92,13 @@ def test_a_watch_begins_before_its_first_report_is_read(domain, folder):
     assert next(event.path for report in reports for event in report.events) == f"{folder}/early"
 
 
+def test_a_watch_can_wait_for_its_file(domain, folder):
+    with domain.watch(f"{folder}/later", missing_ok=True) as reports:
+        assert not next(reports).events
+        domain.write(f"{folder}/later", b"")
+        assert next(event.path for report in reports for event in report.events) == f"{folder}/later"
+
+
 def test_a_token_tells_contents_with_one_id_and_version_apart(domain, path):
     former = domain.stat(path).content_token
     domain.write(path, bytes(100_000), if_unchanged=former)
