@@ -403,7 +403,7 @@ package.targets += folder(
       "DomainSimulation",
       [
         "BlocktreeClient", "BlocktreeSchema", "CSimulatedSystem", "FUSE", "FilePromises", "Linearizability", "Mount",
-        "SectorStore", "Sectors", "Trust", .grpcCore, .protobuf,
+        "SectorStore", "Sectors", "Transport", "Trust", .grpcCore, .protobuf,
       ]),
     tests("DomainSimulationTests", ["BlocktreeClient", "DomainSimulation", "Linearizability"]),
     // Random commands of several users, with checks of the promises about rights, trash, versions and quotas.

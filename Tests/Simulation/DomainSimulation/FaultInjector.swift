@@ -44,13 +44,24 @@ struct FaultInjector: Sendable {
     }
   }
 
-  /// - Parameter isAlone: whether no other fault happens at the same time.
+  /// Kills or pauses a process, or cuts connections. Returns when the fault has ended.
+  func killOrCut() async throws {
+    let faults: [Fault] = [.kill, .kill, .kill, .cutOff, .cutOff, .cutOff, .cutLink, .pause, .lostAnswers]
+    try await self.inject(self.random.element(of: faults), isAlone: true)
+  }
+
   private func injectAny(isAlone: Bool) async throws {
+    // A leader that does not know of the next one reveals the most.
+    let faults: [Fault] = Fault.allCases + [.pause, .cutOff, .cutOff, .disk, .disk]
+    try await self.inject(self.random.element(of: faults), isAlone: isAlone)
+  }
+
+  /// - Parameter isAlone: whether no other fault happens at the same time.
+  private func inject(_ fault: Fault, isAlone: Bool) async throws {
     let member = self.random.number(0...(SimulatedCluster.memberCount - 1))
     let length = self.random.duration(20...self.random.element(of: [300, 1500, 6000]))
     let all = Set(0..<SimulatedCluster.memberCount)
-    // A leader that does not know of the next one reveals the most.
-    switch self.random.element(of: Fault.allCases + [.pause, .cutOff, .cutOff, .disk, .disk]) {
+    switch fault {
     case .kill: try await self.supervisor.restart([member], after: length, .kill)
     case .killAll: try await self.supervisor.restart(all, after: length, .kill)
     case .stop: try await self.supervisor.restart([member], after: length, .stop)

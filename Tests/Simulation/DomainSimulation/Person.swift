@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
+import GRPCCore
+import SwiftProtobuf
 
 /// A caller of the simulated domain, with a client that stays connected.
 struct Person: Sendable {
@@ -10,10 +12,18 @@ struct Person: Sendable {
   var folder: MountedFolder?
   /// Whether the client knows only a gateway, and what that tells it.
   var usesGateway = false
+  /// The path of the member that gets this person's plain calls, even if it does not lead.
+  var node: String?
 
   var name: String {
+    if let node { return "\(self.role) at \(node)" }
     if self.usesGateway { return "\(self.role) through a gateway" }
     return self.folder == nil ? "\(self.role)" : "\(self.role) in a folder"
+  }
+
+  /// Makes a call with one request and one answer.
+  func send<Answer: Message>(_ request: some Message, to method: MethodDescriptor) async throws -> Answer {
+    try await self.client.send(request, to: method, at: self.node)
   }
 
   static func first(_ role: Role, among people: [Person]) -> Person {
@@ -24,7 +34,7 @@ struct Person: Sendable {
   /// How long an operation may take, including all retries.
   static let timeout = Duration.seconds(30)
 
-  private static var configuration: ClientConfiguration {
+  static var configuration: ClientConfiguration {
     ClientConfiguration(timeout: self.timeout, connectionPatience: self.timeout, reconnectionPatience: self.timeout)
   }
 

@@ -5,6 +5,7 @@ import BlocktreeSchema
 import GRPCCore
 import SwiftProtobuf
 import Synchronization
+import Transport
 
 /// A request whose sender chooses the operation id. If it is applied twice, it fails or answers with another file.
 enum RepeatableChange: CaseIterable, Sendable {
@@ -57,16 +58,27 @@ enum RepeatableChange: CaseIterable, Sendable {
 }
 
 extension Client {
-  /// Makes a call with one request and one answer, and does not retry it.
-  func send<Request: Message, Answer: Message>(_ request: Request, to method: MethodDescriptor) async throws
-    -> Answer
-  {
+  /// Makes a call with one request and one answer. It is retried only if the client chooses its operation id.
+  ///
+  /// - Parameter node: the path of a member that must perform the call; nil to route it.
+  func send<Request: Message, Answer: Message>(
+    _ request: Request, to method: MethodDescriptor, at node: String? = nil
+  ) async throws -> Answer {
     let unsent = Mutex<Request?>(request)
     let received = Mutex<Answer?>(nil)
     let call = ByteCall(
       timeout: self.timeout, next: { try unsent.withLock { $0.take() }?.serializedBytes() },
       answered: { bytes in try received.withLock { $0 = try Answer(serializedBytes: bytes) } })
-    try await RoutedAPI(self).call(method, call)
+    if let node {
+      var options: CallOptions = .defaults
+      options.timeout = .seconds(5)
+      do {
+        let connection: NodeConnection = try await self.connection(toNode: node, within: .seconds(1))
+        try await call.send(method, over: connection.forwarding.client, options)
+      } catch { throw try BlocktreeError(thrown: error) }
+    } else {
+      try await RoutedAPI(self).call(method, call)
+    }
     guard let answer = received.withLock({ $0 }) else { throw SimulationError("\(method) ended without an answer") }
     return answer
   }

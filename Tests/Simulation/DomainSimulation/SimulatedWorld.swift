@@ -21,6 +21,10 @@ package struct SimulationPlan: Sendable {
   package var isOver: @Sendable () -> Bool = { false }
   /// The name of a fault that the processes have on purpose; nil for none.
   package var defect: String?
+  /// Whether the worlds only run transactions.
+  package var runsTransactions: Bool = false
+  /// A workload that such worlds run alone, and without the check on which it depends.
+  package var uncheckedWorkload: TransactionWorkload?
 
   package init(program: String, clientProgram: String, directory: String) {
     self.program = program
@@ -48,16 +52,26 @@ package struct SimulatedWorld: Sendable {
   package static func run(_ plan: SimulationPlan, finish: (WorldResult) throws -> Never) async throws {
     guard chdir(plan.directory) == 0 else { throw SimulationError("\(plan.directory) cannot be used") }
     let cluster = try await SimulatedCluster(plan.program, plan.clientProgram, defect: plan.defect)
+    func repeatWorld(_ run: (_ seed: UInt64) async throws -> WorldResult) async throws {
+      let seed: UInt64 = simulated_repeat(plan.firstSeed, plan.worldCount, plan.directory)
+      if seed == 0 { return }
+      if plan.isOver() { _exit(Int32(SIMULATED_ENOUGH)) }
+      try finish(await run(seed))
+    }
+    if plan.runsTransactions {
+      return try await TransactionWorld.with(plan, cluster) { world in
+        try await repeatWorld { try await world.run(seed: $0) }
+      }
+    }
     try await Person.withAll(ownerProfile: SimulatedCluster.profile) { people in
       try SimulatedCluster.addMembersToProfile()
       let values = Counter()
       try await RetryWork.prepare(people[0].client)
       try await Workload.prepare(people, values, isDefective: plan.defect != nil)
-      let seed = simulated_repeat(plan.firstSeed, plan.worldCount, plan.directory)
-      if seed == 0 { return }
-      if plan.isOver() { _exit(Int32(SIMULATED_ENOUGH)) }
-      try finish(
-        await SimulatedWorld(plan: plan, cluster: cluster, people: people, values: values, seed: seed).run(seed: seed))
+      try await repeatWorld { seed in
+        try await SimulatedWorld(plan: plan, cluster: cluster, people: people, values: values, seed: seed)
+          .run(seed: seed)
+      }
     }
   }
 

@@ -52,6 +52,19 @@ struct ModelTests {
     #expect(!isExplained([Self.a: [3], Self.b: [2]]))
   }
 
+  @Test("A transaction is atomic, and succeeds exactly if its checks hold")
+  func transactions() {
+    let model = SnapshotModel(initialState: ["x/a": "1", "b": "2"])
+    let change = SnapshotModel.Input.transact([.file("x/a", "1"), .file("c", nil)], writes: ["b": nil, "c": "3"])
+    #expect(self.permits(model, [(change, .done), (.read, .files(["x/a": "1", "c": "3"])), (change, .refused)]))
+    #expect(!self.permits(model, [(change, .done), (.read, .files(["x/a": "1", "b": "2", "c": "3"]))]))
+    #expect(!self.permits(model, [(change, .refused)]))
+    for other in [SnapshotModel.Input.append("x/a", "4"), .renameDirectory("x", to: "z")] {
+      #expect(self.permits(model, [(other, .done), (change, .refused)]))
+      #expect(!self.permits(model, [(other, .done), (change, .done)]))
+    }
+  }
+
   @Test("A link fails with either error if both apply")
   func linkErrors() {
     let operations: [(TreeModel.Input, TreeModel.Output)] = [(.create(Self.b, 1), .done)]

@@ -11,6 +11,8 @@ struct Options {
   var isCalm = false
   var endsAtFailure = false
   var isTraced = false
+  var runsTransactions: Bool = false
+  var uncheckedWorkload: TransactionWorkload?
   var jobCount = 1
   var defect: String?
   /// Whether to test that worlds detect each deliberate bug.
@@ -42,6 +44,9 @@ struct Options {
       case "--calm": self.isCalm = true
       case "--trace": self.isTraced = true
       case "--first": self.endsAtFailure = true
+      case "--transactions": self.runsTransactions = true
+      case "--unchecked":
+        (self.runsTransactions, self.uncheckedWorkload) = (true, try Self.workload(option, rest.popFirst()))
       case "--seeds": self.worldCount = try Self.number(option, rest.popFirst())
       case "--from": self.firstSeed = try Self.number(option, rest.popFirst())
       case "--operations": self.operationCount = try Self.number(option, rest.popFirst())
@@ -70,6 +75,13 @@ struct Options {
       throw SimulationError("\(name) is not a known fault; choose one of \(DefectNames.all.joined(separator: ", "))")
     }
     return name
+  }
+
+  private static func workload(_ option: String, _ value: String?) throws -> TransactionWorkload {
+    guard let workload = TransactionWorkload(rawValue: try self.value(option, value)) else {
+      throw SimulationError("\(option) needs one of \(TransactionWorkload.allCases.map(\.rawValue))")
+    }
+    return workload
   }
 
   private static func number(_ option: String, _ value: String?) throws -> UInt64 {

@@ -12,6 +12,8 @@ struct SimulateDomain {
     simulate-domain [--seeds COUNT] [--from SEED]  runs so many worlds, from this seed on (10, from 1)
                     --operations COUNT             in each world (1000)
                     --calm                         without faults
+                    --transactions                 short worlds that only run transactions
+                    --unchecked WORKLOAD           runs their workload without the check that it needs, which must fail
                     --first                        ends at the first failure
                     --trace                        prints everything that happens
                     --jobs COUNT                   how many worlds run at once (1)
@@ -46,6 +48,7 @@ struct SimulateDomain {
     plan.operationCount = options.operationCount
     plan.hasFaults = !options.isCalm
     plan.defect = options.defect
+    (plan.runsTransactions, plan.uncheckedWorkload) = (options.runsTransactions, options.uncheckedWorkload)
     // Clients and mounts run in this process. They read the variable when they first need it.
     if let defect = options.defect { setenv(DefectNames.variable, defect, 1) }
     plan.isOver = { options.endsAtFailure && access(WorldFiles.failure, F_OK) == 0 }

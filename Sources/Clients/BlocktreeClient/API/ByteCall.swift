@@ -65,7 +65,7 @@ package struct ByteCall: Sendable {
     do { try await body(call) } catch { throw thrown.withLock { $0 } ?? error }
   }
 
-  func send(_ method: MethodDescriptor, over client: GRPCClient<some ClientTransport>, _ options: CallOptions)
+  package func send(_ method: MethodDescriptor, over client: GRPCClient<some ClientTransport>, _ options: CallOptions)
     async throws
   {
     let request: StreamingClientRequest<[UInt8]> = .init(metadata: self.metadata) { writer in

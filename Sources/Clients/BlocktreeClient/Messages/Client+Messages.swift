@@ -6,7 +6,7 @@ internal import GRPCCore
 internal import Support
 internal import SwiftProtobuf
 internal import Traces
-internal import Transport
+package import Transport
 internal import Trust
 
 /// The content of a message or answer.
@@ -276,7 +276,7 @@ extension Client {
   }
 
   /// Connects to the node of an actor. An open connection needs no lookup, which could wait for another node.
-  func connection(toNode node: String, within limit: Duration?) async throws -> NodeConnection {
+  package func connection(toNode node: String, within limit: Duration?) async throws -> NodeConnection {
     let path: TreePath? = try? TreePath(parsing: node)
     if let path, let open = self.core.shared.pool.openConnection(toProcess: path) { return open.connection }
     return try await withTimeout(limit, throwing: BlocktreeError.unreachable(node: node)) {
