@@ -278,7 +278,7 @@ class Lock:
         self._renewer: threading.Thread = threading.Thread(target=self._renew, name="blocktree-lock", daemon=True)
         self._stopping: threading.RLock = threading.RLock()
         try:
-            #: The fencing token, which is larger than that of every earlier lock in the same cluster.
+            #: The fencing token, which is larger than that of every earlier holder.
             self.token: int = self._lease.acquire(wait, timeout)
             self._file_id: types.FileId = self._lease._openings[-1].file_id
             # In a thread of its own, because a slow lookup must not delay a renewal.
