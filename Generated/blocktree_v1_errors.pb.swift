@@ -70,11 +70,13 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// FAILED_PRECONDITION: the path has more than 40 symbolic links, or a directory would be moved into itself.
   case loop // = 12
 
-  /// FAILED_PRECONDITION: the two names belong to different clusters. Copy the file instead.
+  /// FAILED_PRECONDITION: the two names belong to different clusters. Copy the file instead. With the metadata "cause"
+  /// HELD: the directory cannot have held files, because the cluster that would store them could not remove them.
   case crossGeneration // = 13
 
   /// FAILED_PRECONDITION: the operation does not support files of this type. The metadata "cause" is CREDENTIAL if the
-  /// file is the credential of a user or node, and CONTAINS_CREDENTIAL for a directory that cannot move because of one.
+  /// file is the credential of a user or node, CONTAINS_CREDENTIAL for a directory that cannot move because of one, and
+  /// HELD for a held file.
   case wrongType // = 14
 
   /// FAILED_PRECONDITION: this cluster stores another generation. Metadata: "generation", the one that the request

@@ -1493,7 +1493,8 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
 
   /// Only for CREATE: whether to create a held file, of at most 64 KiB. The cluster removes it when it has no exclusive
   /// lock, so lock it within ten seconds. It cannot be renamed, replaced or linked (WRONG_TYPE), and never goes to the
-  /// trash. `HoldLockRequest.content` does all of this in one call.
+  /// trash. If another held file has the name, wait until it is gone: your Remove could hit a live holder.
+  /// `HoldLockRequest.content` does all of this in one call.
   public var isHeld: Bool {
     get {_storage._isHeld}
     set {_uniqueStorage()._isHeld = newValue}

@@ -54,9 +54,11 @@ public nonisolated struct Blocktree_V1_HoldLockRequest: Sendable {
   /// open, so others can read and watch it as a registry entry, or as a leader's address. If another program holds the
   /// name, the call waits for it. Needs permission to write the directory, and excludes `shared`.
   ///
-  /// During an outage the call stays open, and sends `valid_ms` 0. It promises time again if the file has survived.
+  /// During an outage the call stays open, and sends `valid_ms` 0. It promises time again if the file has survived. The
+  /// endpoint withdraws the lock if the path no longer leads to the file, also after a removal.
   ///
-  /// Errors: ALREADY_EXISTS if an ordinary file has the name; CROSS_GENERATION directly in a site's directory.
+  /// Errors: ALREADY_EXISTS if an ordinary file has the name; CROSS_GENERATION directly in a site's directory, and where
+  /// no node that stores the directory has its key.
   public var content: Data {
     get {_content ?? Data()}
     set {_content = newValue}

@@ -35,6 +35,8 @@ package struct FileInfo: Hashable, Sendable {
   package var readcapHolders: [TreePath]
   /// Whether the key is in no directory entry, only in readcaps.
   package var isCutOff: Bool
+  /// Whether the file exists only while it has an exclusive lock.
+  package var isHeld: Bool = false
   /// Unix attributes set by a machine that mounts the domain. They are sealed in the record, so only code that has the
   /// file's key can fill them in.
   package var unix: UnixAttributes?
@@ -64,6 +66,7 @@ package struct FileInfo: Hashable, Sendable {
     self.keyEpoch = record.keyEpoch ?? 0
     self.readcapHolders = attributes.readcaps.map(\.principal)
     self.isCutOff = attributes.isCutOff
+    self.isHeld = attributes.isHeld
     self.directoryCount = record.content.part.directoryCount
   }
 

@@ -262,6 +262,8 @@ extension AttributesPart: RecordPart {
     self.actingFor = try TreePath.optional(field: "acting_for", message.actingFor)
     self.servedByGeneration = message.servedByGeneration == 0 ? nil : Generation(message.servedByGeneration)
     self.isCutOff = message.cutOff
+    guard !message.isHeld || self.type == .file else { throw .malformed("is_held") }
+    self.isHeld = message.isHeld
     if !message.soleAuthority.isEmpty {
       self.soleAuthority = try Digest32(message.soleAuthority, field: "sole_authority")
     }
@@ -298,6 +300,7 @@ extension AttributesPart: RecordPart {
     message.actingFor = self.actingFor?.description ?? ""
     message.servedByGeneration = self.servedByGeneration?.rawValue ?? 0
     message.cutOff = self.isCutOff
+    message.isHeld = self.isHeld
     if let soleAuthority { message.soleAuthority = soleAuthority.data }
     if let share { message.share = share.message }
     message.extendedAttributes = Data(self.extendedAttributes)
@@ -493,6 +496,7 @@ extension FileInfo {
       $0.keyEpoch = self.keyEpoch
       $0.readcaps = self.readcapHolders.map(\.description)
       $0.isCutOff = self.isCutOff
+      $0.isHeld = self.isHeld
       if let share = self.share { $0.share = share.message }
       if let permission = self.sharePermission { $0.sharePermission = UInt32(permission.rawValue) }
       if let unix = self.unix { $0.unix = unix.message }

@@ -113,6 +113,8 @@ package struct AttributesPart: Hashable, Sendable {
   package var servedByGeneration: Generation?
   /// Whether the key is in no directory entry, only in readcaps.
   package var isCutOff = false
+  /// For a regular file: whether it exists only while it has an exclusive lock.
+  package var isHeld: Bool = false
   /// For the root directory: the key id of the only authority that may issue new credentials; nil for all.
   package var soleAuthority: Digest32?
   /// Sealed extended attributes.
@@ -361,6 +363,8 @@ package enum RecordLimits {
   package static let inlineContentByteCountMax = 4_096 + 28
   package static let extendedAttributesByteCountMax = 16_384
   package static let earlierKeysMax = 256
+  /// Bytes of a new held file.
+  package static let heldFileByteCountMax: Int = 65_536
   /// Bytes of a directory's sectors: enough for about ten million entries.
   package static let format1DirectoryByteCountMax: UInt64 = 1 << 30
   /// Bytes of the sectors of a directory in format 2, which numbers them with 32 bits.

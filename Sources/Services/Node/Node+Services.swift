@@ -171,6 +171,12 @@ extension Node {
       services += [
         UntilShutdown(
           MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, jobs: jobs, logger: self.logger).run),
+        UntilShutdown {
+          var cleanup: HeldFileCleanup = HeldFileCleanup(filesystem.core)
+          await Worker("removing held files", every: .seconds(1)).run(reportingTo: jobs) { _ in
+            try await cleanup.removeUnlockedFiles()
+          }
+        },
         UntilShutdown { await filesystem.taskRunner.runTasks(jobs) },
         UntilShutdown { [own = server.context.identity.credential] in
           await Worker("storing renewed certificates", every: .seconds(1)).run(reportingTo: jobs) { round in

@@ -65,6 +65,10 @@ struct PolicyTests {
     inode.attributes.servedByGeneration = 7
     commit = try inode.commit(.attributes, by: ann)
     await expectRefused(.permissionDenied) { try await test.apply(commit, by: ann) }
+    inode = stored
+    inode.attributes.isHeld = true
+    commit = try inode.commit(.attributes, by: ann)
+    await expectRefused(.permissionDenied) { try await test.apply(commit, by: ann) }
     // A filesystem service has checked the change itself, and names the principal that it acts for.
     inode = stored
     inode.attributes.rules.owner = bob.path

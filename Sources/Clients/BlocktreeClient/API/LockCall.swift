@@ -10,7 +10,6 @@ final class LockCall: Sendable {
   private static let answerAllowance: Duration = .seconds(5)
   /// How far a program's new call can overtake the cancellation of its previous one.
   private static let cancellationAllowance: Duration = .milliseconds(100)
-  private static let pathCheckInterval: Duration = .seconds(3)
   /// The part of a call's timeout that can be promised. gRPC's C library announces a timeout that is up to 4 % too
   /// long, and cancels the call at the true one.
   private static let promisedPartOfTimeout: Double = 0.95
@@ -28,6 +27,7 @@ final class LockCall: Sendable {
 
   var lossError: BlocktreeError {
     guard self.wasReplaced.isSet else { return OpenFile.lockLost }
+    if self.request.hasContent { return .heldFileGone }
     return BlocktreeError(
       code: .failedPrecondition, reason: .fenced, message: "the lock was lost, because its file was replaced")
   }
@@ -44,6 +44,9 @@ final class LockCall: Sendable {
   /// - Parameter holders: the endpoint's calls that may still have the lock.
   func hold(_ client: Client, _ queues: LockQueues, after holders: [LockCall]) async throws {
     let request: Blocktree_V1_HoldLockRequest = self.request
+    guard !request.hasContent || !request.shared else {
+      throw BlocktreeError.invalid("A held file has an exclusive lock; omit shared or content.", field: "shared")
+    }
     let deadline: ContinuousClock.Instant? = request.hasWaitMs ? self.start + .milliseconds(request.waitMs) : nil
     let turn: AsyncStream<Never> = queues.enter(ObjectIdentifier(self), for: request.path)
     defer { queues.leave(ObjectIdentifier(self), for: request.path) }
@@ -63,12 +66,17 @@ final class LockCall: Sendable {
       if self.isPastPromiseLimit {
         throw BlocktreeError(code: .deadlineExceeded, message: "The call's deadline leaves no time to hold the lock.")
       }
+      let body: @Sendable (RenewedLock) async throws -> Void = { [client] lock in
+        queues.leave(ObjectIdentifier(self), for: request.path)
+        try await self.report(lock, client)
+      }
       do {
-        try await client.withRenewedLock(
-          request.path, request.shared ? .shared : .exclusive, creating: request.shared ? nil : 0o644, until: deadline
-        ) { [client] lock in
-          queues.leave(ObjectIdentifier(self), for: request.path)
-          try await self.report(lock, client)
+        if request.hasContent {
+          try await client.withRenewedHeldFile(request.path, content: Array(request.content), until: deadline, body)
+        } else {
+          try await client.withRenewedLock(
+            request.path, request.shared ? .shared : .exclusive, creating: request.shared ? nil : 0o644,
+            until: deadline, body)
         }
       } catch let error as BlocktreeError where error.reason == .locked {
         guard await Self.awaitReleases(by: exchange(&holders, with: [])) else { throw error }
@@ -93,14 +101,15 @@ final class LockCall: Sendable {
       try await race {
         try await self.sendPromises(for: lock)
       } against: {
-        try await self.waitForReplacement(of: lock.file, client)
+        try await client.waitForReplacement(of: lock.file, at: self.request.path, orRemoval: self.request.hasContent)
+        self.wasReplaced.set()
       }
     } catch  where Task.isCancelled {}
     guard self.wasGranted.isSet else { return }
     // This task may be cancelled, but the caller needs the warning, and time to stop.
     await Task {
       try? await withTimeout(Client.lockSafetyMargin) {
-        try? await self.call.answered(Blocktree_V1_HoldLockResponse.with { $0.token = lock.token }.serializedBytes())
+        try? await self.sendStop(for: lock)
         await self.callerLeft.wait()
       }
     }.value
@@ -117,17 +126,16 @@ final class LockCall: Sendable {
         $0.validMs = UInt32(clamping: (end - .now).wholeMilliseconds)
         $0.validUntilMs = UInt64(clamping: (end - self.start).wholeMilliseconds)
       }
-      guard response.validMs > 0 else { continue }
+      guard response.validMs > 0 else {
+        if self.request.hasContent, self.wasGranted.isSet { try await self.sendStop(for: lock) }
+        continue
+      }
       self.wasGranted.set()
       try await self.call.answered(response.serializedBytes())
     }
   }
 
-  /// Returns when the path leads to another file, which a second holder could lock. A missing file has no holder.
-  private func waitForReplacement(of file: FileID, _ client: Client) async throws {
-    while true {
-      try await Task.sleep(for: Self.pathCheckInterval)
-      if let found = try? await client.stat(self.request.path), found.id != file { return self.wasReplaced.set() }
-    }
+  private func sendStop(for lock: RenewedLock) async throws {
+    try await self.call.answered(Blocktree_V1_HoldLockResponse.with { $0.token = lock.token }.serializedBytes())
   }
 }

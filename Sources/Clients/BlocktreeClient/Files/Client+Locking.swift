@@ -6,6 +6,7 @@ internal import Trust
 extension Client {
   /// A lock counts as lost this long before its lease ends.
   public static let lockSafetyMargin: Duration = .seconds(2)
+  private static let lockPathCheckInterval: Duration = .seconds(3)
 
   /// Locks a file while `body` runs. The lock survives the loss of the process that has the file open: another process
   /// of the cluster takes it over.
@@ -45,7 +46,7 @@ extension Client {
   }
 
   /// The former holder may have removed or replaced the file. Its lock would then exclude no later client.
-  private func isStill(_ file: FileID, at path: String) async throws -> Bool {
+  func isStill(_ file: FileID, at path: String) async throws -> Bool {
     do { return try await self.stat(path).id == file } catch let error as BlocktreeError {
       if error.reason == .notFound { return false }
       // A caller may be permitted only to write the file.
@@ -54,17 +55,39 @@ extension Client {
     }
   }
 
+  /// Returns when the path leads to another file, which a second holder could lock.
+  ///
+  /// - Parameter orRemoval: whether to return also when the path leads to no file.
+  func waitForReplacement(of file: FileID, at path: String, orRemoval: Bool) async throws {
+    while true {
+      try await Task.sleep(for: Self.lockPathCheckInterval)
+      do { if try await self.stat(path).id != file { return } } catch {
+        let reason: BlocktreeError.Reason? = (error as? BlocktreeError)?.reason
+        if orRemoval, reason == .notFound || reason == .notDirectory { return }
+      }
+    }
+  }
+
   private func withHeldLock<Result: Sendable>(
     _ path: String, _ kind: FileLockKind, creating mode: FileMode?, until deadline: ContinuousClock.Instant?,
     _ body: @escaping @Sendable (RenewedLock) async throws -> Result
   ) async throws -> Result {
-    var client = self
-    client.reopensFiles = true
-    let path = try TreePath(parsing: self.treePath(path))
-    let (lock, token) = try await HeldLock.acquire(kind, on: path, creating: mode, until: deadline, client)
+    let place: PathAndFileID = PathAndFileID(try TreePath(parsing: self.treePath(path)))
+    let (lock, token) = try await HeldLock.acquire(kind, on: place, creating: mode, until: deadline, self)
+    return try await Self.hold(lock, token: token, while: body)
+  }
+
+  /// Keeps a lock while `body` runs, and then releases it.
+  ///
+  /// - Parameter removal: for a held file: removes the file before its lock is released.
+  static func hold<Result: Sendable>(
+    _ lock: HeldLock, token: UInt64, removal: (@Sendable () async -> Void)? = nil,
+    while body: @escaping @Sendable (RenewedLock) async throws -> Result
+  ) async throws -> Result {
     let (leaseEnds, renewals) = AsyncStream.makeStream(
       of: ContinuousClock.Instant.self, bufferingPolicy: .bufferingNewest(1))
-    let renewed: RenewedLock = RenewedLock(file: lock.info.id, token: token, leaseEnds: leaseEnds)
+    let renewed: RenewedLock = RenewedLock(
+      file: lock.info.id, token: token, leaseEnds: leaseEnds, leaseEnd: { lock.leaseEnd })
     let result: Swift.Result<Result, any Error>
     do {
       result = .success(
@@ -88,7 +111,12 @@ extension Client {
     } catch {
       result = .failure(error)
     }
-    if renewed.isAbandoned.isSet { lock.abandon() } else { await lock.release() }
+    if renewed.isAbandoned.isSet {
+      lock.abandon()
+    } else {
+      await removal?()
+      await lock.release()
+    }
     return try result.get()
   }
 }
@@ -97,17 +125,21 @@ extension Client {
 struct RenewedLock: Sendable {
   let file: FileID
   let token: UInt64
-  /// The end of the lease after each renewal.
+  /// The end of the lease after each renewal. For a held file also the present time, when an outage begins.
   let leaseEnds: AsyncStream<ContinuousClock.Instant>
+  /// The end of the lease now; nil if the lock may be lost.
+  let leaseEnd: @Sendable () -> ContinuousClock.Instant?
   /// If set, the lock is not released afterwards, but expires with its lease.
   let isAbandoned: Flag = Flag()
 }
 
 /// A lock on a whole file that survives the loss of the process that has the file open.
-private final class HeldLock: Sendable {
+final class HeldLock: Sendable {
   private let client: Client
   private let path: TreePath
   private let kind: FileLockKind
+  /// Whether to keep trying to take the lock over after its lease has ended. A new leader restarts all leases.
+  private let resumes: Bool
   /// The open file that has the lock now. Each takeover replaces it.
   private let file: Mutex<OpenFile>
   /// Open files whose takeover got no answer. Closing one could release the lock while its holder relies on it.
@@ -119,35 +151,44 @@ private final class HeldLock: Sendable {
   /// another process.
   private static let answerTimeout = Duration.seconds(2)
   private static let retryPause = Duration.milliseconds(100)
+  /// The most doubtful files to keep open. Older ones end with their lease, which is after any promised time.
+  private static let doubtfulFilesMax: Int = 16
 
-  private init(_ file: OpenFile, _ kind: FileLockKind, on path: TreePath, _ client: Client) {
+  private init(_ file: OpenFile, _ kind: FileLockKind, on place: PathAndFileID, _ client: Client) {
     self.client = client
-    self.path = path
+    self.path = place.path
+    self.resumes = place.knownFile != nil
     self.kind = kind
     self.file = Mutex(file)
   }
 
   var info: FileInfo { self.file.withLock { $0.info } }
 
+  var leaseEnd: ContinuousClock.Instant? { self.file.withLock { $0 }.lockLeaseEnd }
+
   /// Opens a file and waits for the lock.
+  ///
+  /// - Parameter place: names a held file by its id. Such a lock outlasts an outage.
   static func acquire(
-    _ kind: FileLockKind, on path: TreePath, creating mode: FileMode?, until deadline: ContinuousClock.Instant?,
+    _ kind: FileLockKind, on place: PathAndFileID, creating mode: FileMode?, until deadline: ContinuousClock.Instant?,
     _ client: Client
   ) async throws -> (lock: HeldLock, token: UInt64) {
+    var client: Client = client
+    client.reopensFiles = true
     /// The last open file that may have got the lock.
     var former: OpenFile?
     while true {
       // A waiter needs the file that has the path now. The former file's id may be gone, as after a drain.
-      let file: OpenFile = try await client.open(PathAndFileID(path), writes: kind == .exclusive, creating: mode)
+      let file: OpenFile = try await client.open(place, writes: kind == .exclusive, creating: mode)
       do {
         // The process of the former open file may have granted the lock, and stopped before its answer arrived.
         if let former, let token = try await Self.takeOverLock(kind, by: file, after: former) {
-          return (HeldLock(file, kind, on: path, client), token)
+          return (HeldLock(file, kind, on: place, client), token)
         }
         former = file
         let left = deadline.map { max(.zero, $0 - .now) }
         let token = try await file.lock(kind, patience: left)
-        return (HeldLock(file, kind, on: path, client), token)
+        return (HeldLock(file, kind, on: place, client), token)
       } catch let error as BlocktreeError where error.mayMeanProcessLoss && deadline.map({ $0 > .now }) ?? true {
         Self.closeInBackground(file)
         try await Task.sleep(for: Self.retryPause)
@@ -175,16 +216,17 @@ private final class HeldLock: Sendable {
 
   /// Keeps the lock, if necessary by taking it over at another process. Returns when the lock is lost or about to be,
   /// or when the task is cancelled.
-  func holdUntilLost(renewed: (_ leaseEnd: ContinuousClock.Instant) -> Void) async {
+  func holdUntilLost(renewed: @escaping @Sendable (_ leaseEnd: ContinuousClock.Instant) -> Void) async {
     while !Task.isCancelled {
       let file = self.file.withLock { $0 }
       let hasLocks: Bool? = try? await file.confirmLocks(within: Self.answerTimeout)
-      if hasLocks == false || Task.isCancelled { return }
+      if hasLocks == false && !self.resumes || Task.isCancelled { return }
       // The client's health check would take longer than the rest of the lease.
       if hasLocks == nil { file.cluster.avoid(file.state.withLock { $0.connection }) }
       // A process without contact to the leader still answers, but its lease runs out.
-      if hasLocks == nil || file.isLeaseHalfOver {
-        guard await self.takeOver(from: file, until: file.leaseEnd - Client.lockSafetyMargin) else { return }
+      if hasLocks != true || file.isLeaseHalfOver {
+        let end: ContinuousClock.Instant = hasLocks == false ? .now : file.leaseEnd - Client.lockSafetyMargin
+        guard await self.takeOver(from: file, until: end, suspend: { renewed(.now) }) else { return }
         continue
       }
       if let end = file.lockLeaseEnd { renewed(end) }
@@ -194,12 +236,15 @@ private final class HeldLock: Sendable {
 
   /// Takes the lock over at another process.
   ///
-  /// - Returns: false if that did not succeed before `end`.
-  private func takeOver(from former: OpenFile, until end: ContinuousClock.Instant) async -> Bool {
+  /// - Parameter suspend: called at `end` if the lock ``resumes``, instead of giving up.
+  /// - Returns: false if the lock is lost, or was given up.
+  private func takeOver(
+    from former: OpenFile, until end: ContinuousClock.Instant, suspend: @escaping @Sendable () -> Void
+  ) async -> Bool {
     let attempt = Task { await self.takeOver(from: former) }
     let alarm = Task {
-      try? await Task.sleep(until: end, clock: .continuous)
-      attempt.cancel()
+      guard (try? await Task.sleep(until: end, clock: .continuous)) != nil else { return }
+      if self.resumes { suspend() } else { attempt.cancel() }
     }
     defer { alarm.cancel() }
     let file = await withTaskCancellationHandler {
@@ -225,13 +270,17 @@ private final class HeldLock: Sendable {
           try await file.takeOverLock(self.kind, after: former)
           return file
         } catch {
-          self.doubtfulFiles.withLock { $0.append(file) }
+          let oldest: OpenFile? = self.doubtfulFiles.withLock { files in
+            files.append(file)
+            return files.count > Self.doubtfulFilesMax ? files.removeFirst() : nil
+          }
+          if let oldest { self.client.core.shared.leaseRenewer.remove(oldest) }
           throw error
         }
       } catch let error as BlocktreeError where error.isLossOfLock {
         return nil
       } catch {
-        try? await Task.sleep(for: Self.retryPause)
+        try? await Task.sleep(for: former.isLeaseExpired(.now) ? Self.checkInterval : Self.retryPause)
       }
     }
     return nil

@@ -39,6 +39,7 @@ extension FileInfo {
       $0.keyEpoch = self.keyEpoch ?? 0
       $0.readcaps = self.readcaps
       $0.isCutOff = self.isCutOff
+      $0.isHeld = self.isHeld
       if let permission = self.sharePermission { $0.sharePermission = UInt32(permission) }
       if let share = self.share { $0.share = share.message }
       if let unix = self.unix { $0.unix = unix.message }

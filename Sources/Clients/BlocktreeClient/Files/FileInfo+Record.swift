@@ -18,6 +18,7 @@ extension FileInfo {
       created: Timestamp(nanoseconds: info.created), storedByteCount: info.sectorBytesWithHoles,
       servedByGeneration: info.servedByGeneration?.rawValue, keyEpoch: info.keyEpoch == 0 ? nil : info.keyEpoch,
       readcaps: info.readcapHolders.map(\.description), isCutOff: info.isCutOff)
+    self.isHeld = info.isHeld
     self.share = info.share.map { FolderShare($0.message) }
     self.directoryCount = info.directoryCount
     self.holeByteCount = info.holeBytes

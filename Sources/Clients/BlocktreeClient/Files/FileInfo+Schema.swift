@@ -79,6 +79,7 @@ extension FileInfo {
       isStale: message.isStale, keyEpoch: message.keyEpoch == 0 ? nil : message.keyEpoch, readcaps: message.readcaps,
       isCutOff: message.isCutOff, unix: message.hasUnix ? UnixAttributes(message.unix) : nil,
       trash: message.hasTrash ? TrashRule(message.trash) : nil)
+    self.isHeld = message.isHeld
     self.share = message.hasShare ? FolderShare(message.share) : nil
     self.directoryCount = message.hasDirectoryCount ? message.directoryCount : nil
     self.holeByteCount = min(message.holeBytes, message.storedBytes)

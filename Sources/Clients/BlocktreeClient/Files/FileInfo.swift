@@ -135,6 +135,8 @@ public struct FileInfo: Hashable, Sendable {
   public var readcaps: [String]
   /// Whether the key is stored in no directory, only in readcaps.
   public var isCutOff: Bool
+  /// Whether the file exists only while its holder lives; see ``Client/withHeldFile(_:content:patience:_:)``.
+  public var isHeld: Bool = false
   /// For a shared folder: its people. Nil for the files and directories in it.
   public var share: FolderShare?
   /// At or below a shared folder: the caller's permission, which applies instead of the mode. Nil in answers about new

@@ -1803,7 +1803,8 @@ type WriteHeader struct {
 	EndsExplicitly bool `protobuf:"varint,49,opt,name=ends_explicitly,json=endsExplicitly,proto3" json:"ends_explicitly,omitempty"`
 	// Only for CREATE: whether to create a held file, of at most 64 KiB. The cluster removes it when it has no exclusive
 	// lock, so lock it within ten seconds. It cannot be renamed, replaced or linked (WRONG_TYPE), and never goes to the
-	// trash. `HoldLockRequest.content` does all of this in one call.
+	// trash. If another held file has the name, wait until it is gone: your Remove could hit a live holder.
+	// `HoldLockRequest.content` does all of this in one call.
 	IsHeld bool `protobuf:"varint,62,opt,name=is_held,json=isHeld,proto3" json:"is_held,omitempty"`
 	// Has no effect; see `permanent`.
 	//

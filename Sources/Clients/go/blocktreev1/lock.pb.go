@@ -36,9 +36,11 @@ type HoldLockRequest struct {
 	// open, so others can read and watch it as a registry entry, or as a leader's address. If another program holds the
 	// name, the call waits for it. Needs permission to write the directory, and excludes `shared`.
 	//
-	// During an outage the call stays open, and sends `valid_ms` 0. It promises time again if the file has survived.
+	// During an outage the call stays open, and sends `valid_ms` 0. It promises time again if the file has survived. The
+	// endpoint withdraws the lock if the path no longer leads to the file, also after a removal.
 	//
-	// Errors: ALREADY_EXISTS if an ordinary file has the name; CROSS_GENERATION directly in a site's directory.
+	// Errors: ALREADY_EXISTS if an ordinary file has the name; CROSS_GENERATION directly in a site's directory, and where
+	// no node that stores the directory has its key.
 	Content []byte `protobuf:"bytes,4,opt,name=content,proto3,oneof" json:"content,omitempty"`
 }
 

@@ -46,6 +46,8 @@ package struct FileJSON: Encodable {
   var readcaps: [String]?
   /// Whether the directory is cut off: true or nil.
   var isCutOff: Bool?
+  /// Whether this is a held file: true or nil.
+  var isHeld: Bool?
   /// How long removed files are kept, in seconds; 0 if they are not kept. Nil without a setting of the directory's own.
   var trashSeconds: UInt32?
   /// Nil unless this very directory is shared.
@@ -75,6 +77,7 @@ package struct FileJSON: Encodable {
     self.keyEpoch = info.keyEpoch
     self.readcaps = info.readcaps.isEmpty ? nil : info.readcaps
     self.isCutOff = info.isCutOff ? true : nil
+    self.isHeld = info.isHeld ? true : nil
     if case .kept(let seconds) = info.trash { self.trashSeconds = seconds }
     self.share = info.share.map(ShareJSON.init)
     self.target = target
@@ -107,7 +110,7 @@ extension FileInfo {
   func lines(_ path: String, _ target: String?) -> [String] {
     var rows = [
       ["path:", Terminal.escaped(path) + (target.map { " -> \(Terminal.escaped($0))" } ?? "")],
-      ["type:", self.type.description],
+      ["type:", self.type.description + (self.isHeld ? ", held" : "")],
       ["size:", Format.exactSize(self.size)],
       ["stored:", Format.exactSize(self.storedByteCount)],
       ["id:", "\(self.id), version \(self.version)"],

@@ -39,6 +39,10 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case isCredential(CredentialHolder)
   /// The directory cannot move, because a credential is valid only at its path.
   case containsCredential
+  /// The operation would rename, replace or link a held file.
+  case isHeld
+  /// The cluster that would store a held file in this directory could not remove its name.
+  case heldFileNotRemovable
   /// This site has not answered whether it can do without its node. The node's credential stays.
   case siteDoesNotAnswer(TreePath)
   /// The node's credential is removed, but this site has not confirmed that the node has left for good.
@@ -227,6 +231,16 @@ extension FilesystemError: StatusConvertible {
         .failedPrecondition,
         "The directory contains a user or a node, whose path cannot change; move the other files singly.",
         reason: "WRONG_TYPE", ["cause": "CONTAINS_CREDENTIAL"])
+    case .isHeld:
+      .init(
+        .failedPrecondition, "A held file cannot be renamed, replaced or linked; copy or remove it instead.",
+        reason: "WRONG_TYPE", ["cause": "HELD"])
+    case .heldFileNotRemovable:
+      .init(
+        .failedPrecondition,
+        "No node could remove a held file here after its holder has died; "
+          + "work in a subfolder that a cluster with full nodes stores.",
+        reason: "CROSS_GENERATION", ["cause": "HELD"])
     case .siteDoesNotAnswer(let site):
       .init(
         .failedPrecondition,

@@ -260,7 +260,7 @@ struct CommitPolicy {
 
   private func authorizeAttributes(from old: AttributesPart, to new: AttributesPart) throws(SectorError) {
     guard self.hasOwnerRights(for: old), new.rules.owner == old.rules.owner, new.share == old.share,
-      new.servedByGeneration == old.servedByGeneration, new.isCutOff == old.isCutOff
+      new.servedByGeneration == old.servedByGeneration, new.isCutOff == old.isCutOff, new.isHeld == old.isHeld
     else { throw .permissionDenied }
     // The sealed attributes may close an item in the trash to the manager of a later share.
     guard old.rules.owner == self.committer || old.extendedAttributes.isEmpty || !new.extendedAttributes.isEmpty else {
@@ -274,7 +274,8 @@ struct CommitPolicy {
   /// A principal's new inode has no name yet. It must belong to a directory that the principal may write to.
   private func authorizeCreation(_ new: InodeRecord) throws(SectorError) {
     let attributes = new.attributes.part
-    guard attributes.rules.owner == self.committer, attributes.servedByGeneration == nil, !new.links.part.isFrozen
+    guard attributes.rules.owner == self.committer, attributes.servedByGeneration == nil, !new.links.part.isFrozen,
+      !attributes.isHeld
     else {
       throw .permissionDenied
     }

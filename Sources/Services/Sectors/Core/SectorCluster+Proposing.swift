@@ -261,6 +261,7 @@ extension SectorCluster {
     var flags: RecordFlags = []
     if record.attributes.part.type == .credential { flags.insert(.credential) }
     if record.links.part.pending != nil { flags.insert(.pendingMark) }
+    if record.attributes.part.isHeld, record.links.part.count > 0 { flags.insert(.held) }
     let parents = CommitPolicy.parentDirectories(of: record).filter { $0.generation == record.fileID.generation }
     return StoredRecord(
       inode: record.fileID.inode.rawValue, version: record.version.rawValue, bytes: bytes,

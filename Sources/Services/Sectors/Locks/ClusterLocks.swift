@@ -166,6 +166,18 @@ package struct ClusterLocks: Sendable {
     return locks
   }
 
+  /// The held files that this member stores, and whether each has a stored exclusive lock. The result may be stale.
+  package func heldFiles() async throws(SectorError) -> [(file: FileID, isLocked: Bool)] {
+    try await self.log.readFromDisk { store throws(StoreError) -> [(file: FileID, isLocked: Bool)] in
+      var files: [(file: FileID, isLocked: Bool)] = []
+      for inode in try store.inodes(flag: .held).map({ InodeNumber($0) }) {
+        let isLocked: Bool = try Self.locks(of: inode, in: store).grants.contains { $0.kind == .exclusive }
+        files.append((FileID(generation: self.log.generation, inode: inode), isLocked))
+      }
+      return files
+    }
+  }
+
   /// All locks in a store.
   static func locks(in store: SectorStore) throws(StoreError) -> [InodeNumber: FileLocks] {
     var files: [InodeNumber: FileLocks] = [:]

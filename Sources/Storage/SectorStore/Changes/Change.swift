@@ -163,6 +163,8 @@ package struct RecordFlags: OptionSet, Hashable, Sendable {
   package init(rawValue: UInt32) { self.rawValue = rawValue }
   package static let credential = RecordFlags(rawValue: 1 << 0)
   package static let pendingMark = RecordFlags(rawValue: 1 << 1)
+  /// A held file that has a name.
+  package static let held: RecordFlags = RecordFlags(rawValue: 1 << 2)
 }
 
 /// One or more consecutive blocks of one inode and level.

@@ -7,7 +7,7 @@ enum TopologyCheck: CaseIterable {
   case route, plainClient, clusterOfPath, webDAV
   case writes, renames, renameIntoSubfolder, hardLinks, symbolicLinks, trash, versions, emptiedAtQuota
   case snapshots, transactions, transactionsInSubfolder
-  case removedOpenFile, replacedOpenFile, locks, watches, watchedPaths, resumedWatches, leases
+  case removedOpenFile, replacedOpenFile, locks, heldFiles, watches, watchedPaths, resumedWatches, leases
   case permissions, sealedReads, revokedKey, shares, publicLinks, newUser
   case restarts
 
@@ -38,6 +38,7 @@ enum TopologyCheck: CaseIterable {
     case .removedOpenFile: try await work.removedOpenFile()
     case .replacedOpenFile: try await work.replacedOpenFile()
     case .locks: try await work.locks()
+    case .heldFiles: try await work.heldFiles()
     case .watches: try await work.watches()
     case .watchedPaths: try await work.watchedPaths()
     case .resumedWatches: try await work.resumedWatches()

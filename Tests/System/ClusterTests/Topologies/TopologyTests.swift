@@ -34,6 +34,9 @@ struct TopologyTests {
       check: .renameIntoSubfolder, topologies: [.siteTop], reason: .crossGeneration, text: "work in a subfolder"),
     Difference(check: .snapshots, topologies: [.siteTop], reason: .crossGeneration, text: "work in a subfolder"),
     Difference(check: .transactions, topologies: [.siteTop], reason: .crossGeneration, text: "work in a subfolder"),
+    Difference(
+      check: .heldFiles, topologies: [.siteTop, .storageOnlySite, .storageOnlySiteWithGateway],
+      reason: .crossGeneration, text: "work in a subfolder"),
     Difference(check: .leases, topologies: Self.storedElsewhere.union([.siteTop]), text: "no lease"),
     Difference(check: .quotaList, topologies: [.olderFolder], text: "lists no quota"),
     Difference(

@@ -205,15 +205,17 @@ enum Files {
   static let rekey = changing { file in Blocktree_V1_RekeyRequest.with { $0.path = file } }
 
   /// Creates a file in a directory that only some may enter.
-  static let writeInClosed: Attempt = { visit in
-    let path = visit.domain.newName(in: "/safe")
-    return try await visit.ask(
-      Blocktree_V1_WriteRequest.with {
-        $0.header.path = path
-        $0.header.writeMode = .create
-        $0.data = Data("new".utf8)
-      }
-    ).changing { try await Self.isThere(path, visit) }
+  static func writeInClosed(isHeld: Bool) -> Attempt {
+    { visit in
+      let path = visit.domain.newName(in: "/safe")
+      return try await visit.ask(
+        Blocktree_V1_WriteRequest.with {
+          $0.header.path = path
+          ($0.header.writeMode, $0.header.isHeld) = (.create, isHeld)
+          $0.data = Data("new".utf8)
+        }
+      ).changing { try await Self.isThere(path, visit) }
+    }
   }
 
   // MARK: Keys

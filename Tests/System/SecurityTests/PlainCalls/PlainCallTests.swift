@@ -78,6 +78,15 @@ struct PlainCallTests {
     #expect(readable == [PlainCallScene.sharedText])
   }
 
+  @Test("HoldLock with content keeps an ordinary file of that name")
+  func heldFile() async throws {
+    let row = try #require(PlainCall.all.first { $0.name.hasSuffix("/HoldLock") })
+    let scene = try await Self.scene(for: row)
+    let request = Blocktree_V1_HoldLockRequest.with { ($0.path, $0.content) = (scene.secret, Data([1])) }
+    #expect(try await Self.failureAtEndpoint(of: row, [request], scene.owner)?.reason == "ALREADY_EXISTS")
+    #expect(try await scene.contents(at: [scene.secret], for: .directoryOwner) == [PlainCallScene.secretText])
+  }
+
   @Test("an unknown field in a later message of a write keeps the old file")
   func laterMessage() async throws {
     let row = try #require(PlainCall.all.first { $0.name.hasSuffix("/Write") })

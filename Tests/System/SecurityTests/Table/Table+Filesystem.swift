@@ -65,7 +65,9 @@ extension Table {
           try: Files.writeShared,
           why: "Of those who cannot pass the directory, a key reads. /kim may pass it, and so write as all may."),
       Row("a new file in a closed directory",            no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
-          try: Files.writeInClosed, why: "To read a directory is not to write it."),
+          try: Files.writeInClosed(isHeld: false), why: "To read a directory is not to write it."),
+      Row("a held file in a closed directory",           no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
+          try: Files.writeInClosed(isHeld: true), why: "As for any new file."),
     ]),
     CallRows("blocktree.v1.FilesystemService/Upload", [
       Row("over a file of another person",               no,  yes, no,  no,   no,  no,  no,  no,   no,  no,

@@ -57,6 +57,8 @@ extension OperationContext {
     self.requestedMode = try? header.requestedMode
     self.requestedModificationTime = try? header.requestedModificationTime
     if header.hasOrigin { self.origin = try RequestOrigin(header.origin) }
+    guard !header.isHeld || header.writeMode == .create else { throw .invalid(field: "is_held") }
+    self.createsHeldFile = header.isHeld
     guard header.hasPrepared else { return }
     guard header.writeMode == .create else { throw .invalid(field: "prepared") }
     self.preparedFile = try PreparedFile(header.prepared)
@@ -104,7 +106,7 @@ extension Blocktree_V1_WriteHeader {
   }
 
   /// Whether the file replaces the name itself, instead of following a symbolic link.
-  var replacesSymbolicLink: Bool { self.takesName || self.hasPrepared }
+  var replacesSymbolicLink: Bool { self.takesName || self.hasPrepared || self.isHeld }
 
   /// The modification time to set; nil for none.
   var requestedModificationTime: FileTime? {

@@ -51,7 +51,7 @@ extension Edit {
   mutating func save(
     completedBy file: RecordDraft, named name: PathComponent, in directory: InodeState
   ) async throws(FilesystemError) -> (save: SavesInProgress.Save, continuation: Continuation)? {
-    guard let step = self.saveStep, let attributes = file.currentAttributes,
+    guard let step = self.saveStep, let attributes = file.currentAttributes, !attributes.isHeld,
       let save = self.filesystem.savesInProgress.save(at: .init(directory: directory.fileID, name: name)),
       save.vacated.file != file.fileID
     else { return nil }

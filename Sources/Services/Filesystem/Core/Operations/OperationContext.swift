@@ -38,6 +38,8 @@ package struct OperationContext: Sendable {
   package var protectedFile: FileID?
   /// The id and attributes of the file that the request creates.
   var preparedFile: PreparedFile?
+  /// Whether the request creates a held file.
+  var createsHeldFile: Bool = false
   /// Nil unless this is a client's change by path.
   var droppable: DroppableChange?
   /// For work that another task does for this operation; see ``Call/client``.

@@ -148,7 +148,7 @@ extension FilesystemError {
   var dependsOnPath: Bool {
     switch self {
     case .notFound, .notDirectory, .isDirectory, .wrongType, .loop, .permissionDenied, .noKey: true
-    case .isCredential, .containsCredential: true
+    case .isCredential, .containsCredential, .isHeld: true
     default: false
     }
   }

@@ -47,6 +47,7 @@ struct Rename: Sendable {
   func insertMoved(
     _ entry: DirectoryEntry, as name: PathComponent, _ edit: inout Edit
   ) async throws(FilesystemError) -> DirectoryEntry {
+    guard try await !edit.attributes(of: entry.fileID).isHeld else { throw .isHeld }
     var entry = entry
     entry.name = name
     if self.from.fileID != self.to.fileID {

@@ -225,6 +225,7 @@ package struct Creations: Sendable {
       guard parent.fileID.generation == state.fileID.generation else { throw .crossGeneration }
       guard let record = try await edit.originalRecord(state.fileID) else { throw .contended }
       guard record.content.part.keyEpoch == state.key?.epoch else { throw .contended }
+      guard !record.attributes.part.isHeld else { throw .isHeld }
       // Under another name, a version would not be closed with its file, and could be changed.
       if state.type == .file, let item = TrashName(entry.name), item.kind != .removed { throw .permissionDenied }
       try await KeptAccess(self.core, for: request.caller).requireRestorable(place, to: newPlace)

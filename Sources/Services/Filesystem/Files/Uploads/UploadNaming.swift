@@ -66,6 +66,7 @@ enum UploadNaming {
     }
     let entry = try await Self.insertUploadedFile(
       upload, as: upload.name, change: change, rules, extendedAttributes, &edit)
+    if upload.request.createsHeldFile { try await HeldFiles.mark(entry.fileID, in: upload.parent, &edit) }
     try await ReadcapChanges.shareKey(of: entry, withHoldersOf: readcaps, &edit)
     if present == nil { history.add(try await upload.displacement.versions(forNew: entry, in: upload.parent, &edit)) }
     try await history.store(in: entry, &edit)

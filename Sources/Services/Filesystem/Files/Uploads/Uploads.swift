@@ -87,6 +87,7 @@ package struct Uploads: Sendable {
     guard let found = place.found else {
       guard try await self.requireNameChangePermission(in: parent, place.access, request.caller) else { return false }
       if replaced != nil, try await !self.wasAlreadyPerformed(request, in: parent) { throw .fileChanged }
+      if request.createsHeldFile { try await HeldFiles.requireMemberWithKey(of: parent, at: place, self.core) }
       return true
     }
     guard found.state.type != .directory else { throw .isDirectory }

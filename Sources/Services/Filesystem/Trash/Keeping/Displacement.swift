@@ -239,6 +239,7 @@ final class Displacement: Sendable {
   ) async throws(FilesystemError) -> [FileHistory.Item] {
     self.state.withLock { ($0.newItem, $0.keptEntry) = (nil, nil) }
     let former = try await edit.attributes(of: entry.fileID)
+    guard !former.isHeld || self.retention.cause == .removal else { throw .isHeld }
     var history = try await FileHistory(of: entry, in: directory, &edit)
     guard let successor, entry.type == .file, successor.attributes.type == .file,
       FileHistory.continues(from: former, to: successor.attributes, self.access, by: edit.caller)

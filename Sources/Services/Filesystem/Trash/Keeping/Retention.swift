@@ -38,6 +38,7 @@ struct Retention: Sendable {
     var isRenamedByOtherUser: Bool = false
     /// Whether a program has removed the previous file and created this one, as a linker does in each build.
     var isRebuilt: Bool = false
+    var isHeld: Bool = false
   }
 
   /// The largest file that is copied. A larger one would delay the operation for too long.
@@ -107,6 +108,7 @@ struct Retention: Sendable {
   }
 
   private func isWorthKeeping(_ file: File) -> Bool {
+    if file.isHeld { return false }
     let isOwn: Bool =
       self.ownContentToken.map { file.type == .directory || $0 == file.contentToken?.description } ?? true
     let isTemporary: Bool =

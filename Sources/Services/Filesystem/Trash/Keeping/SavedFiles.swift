@@ -15,7 +15,7 @@ enum SavedFiles {
       save.vacated.file == entry.fileID,
       let successor = try await edit.entry(save.vacated.location.name, in: directory), successor.type == .file,
       successor.fileID != entry.fileID, let draft = try await edit.intactDraft(successor.fileID),
-      let attributes = draft.currentAttributes
+      let attributes = draft.currentAttributes, !attributes.isHeld
     else { return nil }
     let next: Continuation.NextFile = .init(owner: attributes.rules.owner, created: attributes.created)
     let continuation: Continuation = Continuation(of: save, by: next, at: .cleanup(isFromMount: isFromMount), step)

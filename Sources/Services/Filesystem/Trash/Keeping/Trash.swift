@@ -84,7 +84,8 @@ struct Trash: Sendable {
       newestVersionAge: newestVersion.map { (timestamp - $0.removalTimeMilliseconds) / 1_000 },
       contentToken: draft.currentContent?.plainVersion == draft.old?.content.part.plainVersion
         ? draft.old?.contentToken : nil,
-      isRenamedByOtherUser: draft.currentAttributes?.type == .file && renamer != nil && renamer != caller.path)
+      isRenamedByOtherUser: draft.currentAttributes?.type == .file && renamer != nil && renamer != caller.path,
+      isHeld: draft.currentAttributes?.isHeld ?? false)
   }
 
   /// Whether a client may have a file open. Only the leader of the file's cluster knows for certain.

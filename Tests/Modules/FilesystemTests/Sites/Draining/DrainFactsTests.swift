@@ -33,6 +33,7 @@ struct DrainFactsTests {
     "created": { $0.created = 2 },
     "servedByGeneration": { $0.servedByGeneration = 7 },
     "isCutOff": { $0.isCutOff = true },
+    "isHeld": { $0.isHeld = true },
     "soleAuthority": { $0.soleAuthority = Digest32(sha256: [1]) },
     "extendedAttributes": { $0.extendedAttributes = [1] },
   ]
