@@ -2159,7 +2159,7 @@ public nonisolated struct Blocktree_V1_ReadFilesResponse: Sendable {
   public var files: [Blocktree_V1_FileContent] = []
 
   /// The content token of the base directory at the same moment. A check of "." with it fails if a file directly in the
-  /// directory has since been added, removed, renamed or replaced.
+  /// directory has since been added, removed, renamed or replaced. Empty if the caller only passes the directory.
   public var directoryToken: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2208,7 +2208,8 @@ public nonisolated struct Blocktree_V1_TransactRequest: Sendable {
   /// Conditions on the state before the first step, at most 64.
   public var checks: [Blocktree_V1_Check] = []
 
-  /// The changes: 1 to 32, with at most 1 MiB of data together. A step cannot use a directory that another one creates.
+  /// The changes: 1 to 32, with at most 1 MiB of data together. No step can use a directory that another one creates or
+  /// removes.
   public var steps: [Blocktree_V1_Step] = []
 
   /// Whether to delete replaced and removed files, instead of moving them to the trash.

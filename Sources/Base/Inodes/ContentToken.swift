@@ -58,6 +58,11 @@ package struct ContentToken: Hashable, Sendable, CustomStringConvertible {
   package var description: String { withUnsafeBytes(of: self.words) { Hex.text($0) } }
 }
 
+extension ContentPart {
+  /// The token of a file with this content, unless it is a credential file.
+  package var token: ContentToken { ContentToken(self) }
+}
+
 extension InodeRecord {
   package var contentToken: ContentToken { ContentToken(self.content.part, credential: self.credential) }
 }

@@ -59,6 +59,7 @@ package struct FilesystemParts: Sendable {
   package var creations: Creations { Creations(core: self.core) }
   package var removals: Removals { Removals(core: self.core, trash: self.trash, keys: self.keys) }
   package var renames: Renames { Renames(core: self.core, trash: self.trash) }
+  var transactions: Transactions { Transactions(uploads: self.uploads, renames: self.renames) }
 
   /// Bytes of file content sent to callers.
   package var contentByteCountSent: UInt64 { self.state.contentBytesSent.load(ordering: .relaxed) }

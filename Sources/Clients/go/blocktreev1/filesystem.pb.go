@@ -3245,7 +3245,7 @@ type ReadFilesResponse struct {
 	// The files, in the order of `paths`, or else sorted by name.
 	Files []*FileContent `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`
 	// The content token of the base directory at the same moment. A check of "." with it fails if a file directly in the
-	// directory has since been added, removed, renamed or replaced.
+	// directory has since been added, removed, renamed or replaced. Empty if the caller only passes the directory.
 	DirectoryToken string `protobuf:"bytes,2,opt,name=directory_token,json=directoryToken,proto3" json:"directory_token,omitempty"`
 }
 
@@ -3372,7 +3372,8 @@ type TransactRequest struct {
 	Directory string `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
 	// Conditions on the state before the first step, at most 64.
 	Checks []*Check `protobuf:"bytes,2,rep,name=checks,proto3" json:"checks,omitempty"`
-	// The changes: 1 to 32, with at most 1 MiB of data together. A step cannot use a directory that another one creates.
+	// The changes: 1 to 32, with at most 1 MiB of data together. No step can use a directory that another one creates or
+	// removes.
 	Steps []*Step `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
 	// Whether to delete replaced and removed files, instead of moving them to the trash.
 	Permanent bool `protobuf:"varint,5,opt,name=permanent,proto3" json:"permanent,omitempty"`

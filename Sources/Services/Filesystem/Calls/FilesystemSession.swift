@@ -80,6 +80,8 @@ struct FilesystemSession: SessionService {
         + min(
           Listings.listingPageByteCountMax,
           (list.withInfo ? 1_024 : 320) * (list.pageSize == 0 ? 1_000 : Int(clamping: min(list.pageSize, 1_000))))
+    case .readFiles: Self.overheadByteCount + Snapshots.byteCountMax
+    case .transact(let request): request.steps.reduce(0) { $0 + Self.overheadByteCount + $1.write.count }
     case .changeExtendedAttribute(let change): Self.overheadByteCount + change.attribute.value.count
     case .readExtendedAttributes: Self.overheadByteCount + RecordLimits.extendedAttributesByteCountMax
     case .keepFiles(let keep): Self.overheadByteCount + 128 * keep.openFiles.count
@@ -143,20 +145,19 @@ struct FilesystemSession: SessionService {
   func messageByteCount(of answer: Blocktree_V1_FilesystemResult) -> Int {
     switch answer.result {
     case .read(let read): Self.overheadByteCount + read.data.count
-    case .list(let list): list.entries.reduce(64) { $0 + Self.messageByteCount(of: $1) }
+    case .list(let list):
+      list.entries.reduce(64) { $0 + Self.messageByteCount(named: $1.name, $1.hasInfo ? $1.info : nil) }
+    case .files(let snapshot):
+      snapshot.files.reduce(64) { $0 + Self.messageByteCount(named: $1.path, $1.info) + $1.data.count }
+    case .transacted(let done): 64 + 40 * done.contentTokens.count
     case .opened(let opened): Self.overheadByteCount + opened.proof.count
     case .kept(let kept): kept.files.reduce(64) { $0 + 16 + $1.proof.count }
     default: Self.overheadByteCount / 4
     }
   }
 
-  private static func messageByteCount(of entry: Blocktree_V1_DirectoryEntry) -> Int {
-    var byteCount = 64 + entry.name.utf8.count
-    if entry.hasInfo {
-      byteCount += 128
-      for access in entry.info.access { byteCount += 16 + access.path.utf8.count }
-    }
-    return byteCount
+  private static func messageByteCount(named name: String, _ info: Blocktree_V1_FileInfo?) -> Int {
+    64 + name.utf8.count + (info?.access.reduce(128) { $0 + 16 + $1.path.utf8.count } ?? 0)
   }
 
   func response(

@@ -87,6 +87,12 @@ package struct OperationTable: CallTable, Sendable {
       Method.Rename.descriptor, .change, files.rename,
       inSession: { if case .rename(let request) = $0 { request } else { nil } }, as: { .info($0.info) })
     self.add(
+      Method.ReadFiles.descriptor, .read, files.readFiles,
+      inSession: { if case .readFiles(let request) = $0 { request } else { nil } }, as: { .files($0) })
+    self.add(
+      Method.Transact.descriptor, .change, files.transact,
+      inSession: { if case .transact(let request) = $0 { request } else { nil } }, as: { .transacted($0) })
+    self.add(
       Method.Truncate.descriptor, .change, files.truncate,
       inSession: { if case .truncate(let request) = $0 { request } else { nil } }, as: { .info($0.info) })
     self.add(

@@ -290,25 +290,45 @@ package final class Filesystem: Sendable {
     _ directory: InodeState, together others: [InodeState], _ request: DirectoryChangeRequest
   ) async throws(FilesystemError) -> DirectoryChangeResult {
     let directory = self.inodes.cachedState(directory)
-    var turns = [directory]
-    for state in others where !turns.contains(where: { $0.fileID == state.fileID }) {
-      turns.append(self.inodes.cachedState(state))
-    }
-    // Always wait in the order of the ids, to avoid deadlocks.
-    turns.sort { $0.fileID < $1.fileID }
-    let responses = await self.runLockingDirectories(turns[...]) {
+    let responses = await self.blockingChanges(of: [directory] + others) {
       await self.performRequests([request], on: directory)
     }
     do { return try responses.first?.get() ?? .performed(nil) } catch {
-      throw self.convertToParentUnreachable(error, about: turns)
+      throw self.convertToParentUnreachable(error, about: [directory] + others)
     }
   }
 
-  private func runLockingDirectories(
-    _ states: ArraySlice<InodeState>, _ work: () async -> [DirectoryChangeResponse]
-  ) async -> [DirectoryChangeResponse] {
-    guard let first = states.first else { return await work() }
-    return await first.changes.runExclusively { await self.runLockingDirectories(states.dropFirst(), work) }
+  /// Changes directories at or below a base, sharing a commit with other pending requests of that base.
+  func commitTransaction(in base: InodeState, _ request: DirectoryChangeRequest) async throws(FilesystemError)
+    -> DirectoryChangeResult
+  {
+    let base: InodeState = self.inodes.cachedState(base)
+    let response: DirectoryChangeResponse = await base.transactions.submit(request) { requests in
+      await self.blockingChanges(of: requests.flatMap(\.openedDirectories)) {
+        await self.performRequests(requests, on: base)
+      }
+    }
+    if case .success = response { Call.current.noteCommit() }
+    return try response.get()
+  }
+
+  /// Runs `work`, while no other request of this process changes the directories.
+  func blockingChanges<Value, Failure: Error>(
+    of directories: [InodeState], _ work: () async throws(Failure) -> Value
+  ) async throws(Failure) -> Value {
+    var files: Set<FileID> = []
+    // Always wait in the order of the ids, to avoid deadlocks.
+    let turns: [InodeState] = directories.filter { files.insert($0.fileID).inserted }.sorted { $0.fileID < $1.fileID }
+    return try await self.runInQueues(of: turns.map(self.inodes.cachedState)[...], work)
+  }
+
+  private func runInQueues<Value, Failure: Error>(
+    of states: ArraySlice<InodeState>, _ work: () async throws(Failure) -> Value
+  ) async throws(Failure) -> Value {
+    guard let first = states.first else { return try await work() }
+    return try await first.changes.runExclusively { () async throws(Failure) in
+      try await self.runInQueues(of: states.dropFirst(), work)
+    }
   }
 
   /// Performs requests on one directory in order, with as many as possible in each commit.

@@ -53,6 +53,14 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case fieldConflicts(String, with: String)
   /// The request has a field without another one that it needs.
   case fieldNeeds(String, other: String)
+  /// A path below a base directory is empty, or begins with a slash.
+  case notRelative
+  /// Two steps of a transaction change one name or file, or one removes the directory of another.
+  case stepsOverlap
+  /// A transaction would move a file into another share, or under another trash rule.
+  case movesBetweenRules
+  /// One element of a request is refused.
+  indirect case refused(RequestElement, FilesystemError)
   /// A value exceeds a limit.
   case tooLarge(String, limit: Int, found: Int)
   /// A fixed limit of the filesystem is reached. Contains the limit's name.
@@ -264,6 +272,19 @@ extension FilesystemError: StatusConvertible {
       .init(
         .invalidArgument, "The field \(field) is accepted only together with \(other).", reason: "INVALID_REQUEST",
         ["field": field])
+    case .notRelative:
+      .init(
+        .invalidArgument, "The path must be relative to the directory, such as 'a' or 'sub/b'.",
+        reason: "INVALID_REQUEST", ["field": "path"])
+    case .stepsOverlap:
+      .init(
+        .invalidArgument, "Two steps change one name or file, or one of the steps removes the directory of another.",
+        reason: "INVALID_REQUEST", ["field": "steps"])
+    case .movesBetweenRules:
+      .init(
+        .invalidArgument, "The target of rename_to has another share or trash rule; rename the file singly.",
+        reason: "INVALID_REQUEST", ["field": "rename_to"])
+    case .refused(let element, let cause): element.naming(in: cause.status)
     case .tooLarge(let what, let limit, let found): SectorError.tooLarge(what, limit: limit, found: found).status
     case .limitReached(let what):
       .init(.resourceExhausted, "A limit is reached: \(what).", reason: "LIMIT_REACHED", ["limit": what])

@@ -16,6 +16,8 @@ struct DirectoryChangeRequest: Sendable {
   var onlyCreates = false
   /// Nil for a request that must be performed even if its call is abandoned.
   var droppable: DroppableChange?
+  /// For a transaction: the directories whose queues its batch must block.
+  var openedDirectories: [InodeState] = []
   /// The holder whose other requests alone may share a commit with this one. Otherwise the holder would get a recall
   /// for its own change, which could wait for that very change.
   var exclusiveLeaseHolder: LeaseHolderID? { self.onlyCreates ? nil : self.leaseHolder }
@@ -95,13 +97,15 @@ struct Edit: Sendable {
   var caller: CallerIdentity {
     didSet {
       self.callers.insert(self.caller)
-      (self.vacatedNames, self.origin) = ([], nil)
+      (self.vacatedNames, self.origin, self.versionByteCount) = ([], nil, 0)
     }
   }
   /// The program that has sent the present request. Set it after the caller.
   var origin: RequestOrigin?
   /// The names that the present request has taken from files.
   var vacatedNames: [VacatedName] = []
+  /// The part of the commit that the present request has used for former versions: see `FileHistory`.
+  var versionByteCount: Int = 0
   /// All callers that the edit has acted for.
   private var callers: Set<CallerIdentity> = []
   private(set) var drafts: [FileID: RecordDraft] = [:]
@@ -351,10 +355,15 @@ struct Edit: Sendable {
   /// The error to throw when records do not fit together. Every commit leaves them consistent, so this is damage only
   /// if all records are still the ones that were read. Otherwise it is a conflict.
   func damageOrConflict(_ damage: FilesystemError) async throws(FilesystemError) -> FilesystemError {
+    try await self.isCurrent() ? damage : .contended
+  }
+
+  /// Whether all records are still the ones that were read.
+  func isCurrent() async throws(FilesystemError) -> Bool {
     for read in self.directories.values.map(\.known.record) + Array(self.recordsRead.values) {
-      guard try await self.filesystem.newestRecord(read.fileID)?.version == read.version else { return .contended }
+      guard try await self.filesystem.newestRecord(read.fileID)?.version == read.version else { return false }
     }
-    return damage
+    return true
   }
 
   /// Requires that a directory is neither `other` nor below it, both now and at the commit.
@@ -457,7 +466,7 @@ struct Edit: Sendable {
   }
 
   /// Directories whose entries have changed. They get drafts when they are sealed.
-  private var changedDirectories: [FileID] {
+  var changedDirectories: [FileID] {
     self.directories.values.filter { directory in
       directory.entries.isChanged || UInt64(directory.entries.sectorCount) != directory.known.tree.sectorCount
     }.map(\.state.fileID)

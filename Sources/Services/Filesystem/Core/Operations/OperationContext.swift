@@ -34,6 +34,8 @@ package struct OperationContext: Sendable {
   package var prefersTrash: Bool = false
   /// Whether a removal that deletes a file also deletes its former versions.
   package var deletesVersions: Bool = false
+  /// Whether the request is a transaction. It keeps the inodes themselves, compares no files, and is no editor's save.
+  var isTransaction: Bool = false
   /// An item in the trash that uploads with this context must not displace, because it is being restored.
   package var protectedFile: FileID?
   /// The id and attributes of the file that the request creates.

@@ -53,6 +53,7 @@ extension Blocktree_V1_CutOffRequest: IdentifiedRequest {}
 extension Blocktree_V1_GrantRequest: IdentifiedRequest {}
 extension Blocktree_V1_RekeyRequest: IdentifiedRequest {}
 extension Blocktree_V1_RevokeRequest: IdentifiedRequest {}
+extension Blocktree_V1_TransactRequest: IdentifiedRequest {}
 
 extension Blocktree_V1_MakeDirectoryRequest: IdentifiedRequest {
   mutating func clearAttemptFields() { self.known.clearHints(beside: self.path) }

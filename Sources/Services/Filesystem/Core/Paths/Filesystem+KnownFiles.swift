@@ -48,6 +48,8 @@ extension Filesystem {
     var byModes: Bool = false
     /// Whether the walk ends with a redirect at a directory that other processes serve.
     var redirects: Bool = true
+    /// Whether the walk ends in the directory of the last name, whatever that name leads to.
+    var ignoresLastName: Bool = false
   }
 
   /// Finds a file by its path or id. Tries the path where the caller last saw the file first, because files seldom

@@ -81,6 +81,30 @@ extension Filesystem {
     }
   }
 
+  /// Resolves a directory, and returns the place of the names in it, whose `path` is that of the directory. The caller
+  /// may have no access there, and must then not learn that the directory exists.
+  ///
+  /// - Parameter redirects: false to enter directories that other processes serve, if this one has their keys.
+  /// - Throws: `keyOutdated` when another change has interfered.
+  func resolveInside(
+    _ directory: TreePath, for caller: CallerIdentity, rotating keys: PathKeysToRotate, redirects: Bool = true
+  ) async throws(FilesystemError) -> (directory: InodeState, inside: ResolvedPath) {
+    let walk: WalkOptions = WalkOptions(
+      caller: caller, follow: false, entersLastEvenIfDelegated: false, needsMember: false, redirects: redirects,
+      ignoresLastName: true)
+    let name: FileReference = FileReference(TreePath(found: directory.components, then: try .placeholder))
+    do throws(FilesystemError) {
+      return try await Retry.whileNil { () throws(FilesystemError) -> (InodeState, ResolvedPath)? in
+        let place: ResolvedPath? = try await self.attemptResolution(of: name, walk, rotating: keys)
+        return place.flatMap { place in place.parentWithinHome.map { ($0, place) } }
+      }
+    } catch {
+      guard case .redirected(var redirection) = error else { throw error }
+      redirection.resolvedPath = redirection.resolvedPath?.parent
+      throw .redirected(redirection)
+    }
+  }
+
   /// Resolves a path and replaces compromised keys on the way. Returns nil when another change has interfered.
   private func attemptResolution(
     of file: FileReference, _ walk: WalkOptions, rotating keys: PathKeysToRotate
@@ -224,15 +248,17 @@ extension Filesystem {
           looked.record, at: way, then: names, asked: expectedTarget.isNamed ? path : nil,
           needsMember: needsMember)
       }
-      guard let entry = looked.entry else {
-        if !mayKnowNames { throw .permissionDenied }
+      let endsHere: Bool = isLast && walk.ignoresLastName
+      guard let entry = looked.entry, !endsHere else {
+        if !mayKnowNames, !endsHere { throw .permissionDenied }
         guard isLast, !way.position.needsDirectory else { throw .notFound }
         return ResolvedPath(
           parentWithinHome: directory, nameWithinHome: name, found: nil,
           access: access,
-          way: way.directories, path: try way.path(name),
+          way: way.directories, path: try way.path(endsHere ? nil : name),
           callerHoldsKey: way.callerHoldsKey, firstCompromisedEntry: way.firstCompromisedEntry,
-          parentName: parentName, shareLocation: way.shareLocation(access), wayRecords: way.records, links: links)
+          parentName: parentName, shareLocation: way.shareLocation(access), wayRecords: way.records,
+          isInTrash: endsHere && way.isInTrash, links: links)
       }
       try await self.requireNotDrainStaging(entry, in: directory, for: caller)
       let state = try await self.state(of: entry)
@@ -558,6 +584,13 @@ extension Filesystem {
   /// time.
   static func requireOutsideTrash(_ path: TreePath) throws(FilesystemError) {
     if path.components.contains(where: \.isInTrash) { throw .invalid(field: "path") }
+  }
+}
+
+extension PathComponent {
+  /// Stands where a name is needed, but does not matter.
+  static var placeholder: PathComponent {
+    get throws(FilesystemError) { do { return try PathComponent("_") } catch { throw .invalidPath(error) } }
   }
 }
 

@@ -31,6 +31,8 @@ final class InodeState: Sendable {
   /// commit's version checks make it correct, because another process, or this one through another `InodeState` of the
   /// inode, may change it at the same time.
   let changes = BatchingQueue<DirectoryChangeRequest, DirectoryChangeResponse>(batchCountMax: 64)
+  /// Only few directories need this queue, so it is made on first use.
+  private let transactionQueue: Mutex<BatchingQueue<DirectoryChangeRequest, DirectoryChangeResponse>?> = Mutex(nil)
   fileprivate let cached = Mutex<VerifiedVersion?>(nil)
   fileprivate let pendingContents = Mutex<PendingContents?>(nil)
 
@@ -46,6 +48,16 @@ final class InodeState: Sendable {
     self.fileID = fileID
     self.type = type
     self.key = key
+  }
+
+  /// Transactions with this base directory collect here, before their batch waits for ``changes``.
+  var transactions: BatchingQueue<DirectoryChangeRequest, DirectoryChangeResponse> {
+    self.transactionQueue.withLock { stored in
+      let queue: BatchingQueue<DirectoryChangeRequest, DirectoryChangeResponse> =
+        stored ?? BatchingQueue(batchCountMax: 64)
+      stored = queue
+      return queue
+    }
   }
 
   /// The cached information for this version; nil if none is cached.

@@ -6,6 +6,26 @@ package import Trust
 
 /// Creates directories and links.
 package struct Creations: Sendable {
+  /// A directory that has no inode yet.
+  struct NewDirectory: Sendable {
+    let mode: Mode
+    let owner: TreePath
+    var unix: UnixAttributes?
+    let key: FileKey = FileKey.random()
+    let contentID: [UInt8] = Filesystem.randomContentID()
+
+    func add(_ file: FileID, named name: PathComponent, in parent: InodeState, sectorSize: Int, _ edit: inout Edit)
+      async throws(FilesystemError)
+    {
+      var content: ContentPart = ContentPart(
+        fileID: file, version: 1, sectorSize: sectorSize, contentID: self.contentID, modified: edit.time)
+      (content.directoryFormat, content.directoryCount) = (DirectoryList.format, 0)
+      try await edit.createInode(
+        DirectoryEntry(name: name, fileID: file, type: .directory, key: self.key), in: parent, content: content,
+        mode: self.mode, owner: self.owner, unix: self.unix)
+    }
+  }
+
   let core: Filesystem
 
   /// Creates a directory.
@@ -39,17 +59,11 @@ package struct Creations: Sendable {
       }
       if let info = try await self.existingDirectoryInfo(path, for: request.caller) { return info }
     }
-    let key = FileKey.random()
-    let contentID = Filesystem.randomContentID()
+    let new: NewDirectory = NewDirectory(mode: mode, owner: writer, unix: unix)
     do throws(FilesystemError) {
-      return try await self.makeInode(name, .directory, key, request) {
+      return try await self.makeInode(name, .directory, new.key, request) {
         edit, fileID, sectorSize, parent, name throws(FilesystemError) in
-        var content = ContentPart(
-          fileID: fileID, version: 1, sectorSize: sectorSize, contentID: contentID, modified: edit.time)
-        (content.directoryFormat, content.directoryCount) = (DirectoryList.format, 0)
-        try await edit.createInode(
-          DirectoryEntry(name: name, fileID: fileID, type: .directory, key: key), in: parent, content: content,
-          mode: mode, owner: writer, unix: unix)
+        try await new.add(fileID, named: name, in: parent, sectorSize: sectorSize, &edit)
       }
     } catch {
       // Programs create their target, and accept that it exists. A member needs no permission above the share for that.
@@ -109,9 +123,7 @@ package struct Creations: Sendable {
           edit throws(FilesystemError) in
           edit.caller = request.caller
           edit.roomRequest = RoomRequest(writer: request.caller.path, reach: .allItems)
-          try await edit.requireSameName(parent, place.parentName)
-          try edit.requirePermission([.write, .execute], in: parent, place.access)
-          guard try await edit.entry(name, in: parent) == nil else { throw .alreadyExists }
+          try await Self.requireFree(name, in: parent, at: place, &edit)
           try await make(&edit, fileID, sectorSize, parent, name)
           return fileID
         }
@@ -124,6 +136,15 @@ package struct Creations: Sendable {
         }
       }
     }
+  }
+
+  /// Requires that the caller may add a name, and that it is not taken.
+  static func requireFree(_ name: PathComponent, in parent: InodeState, at place: ResolvedPath, _ edit: inout Edit)
+    async throws(FilesystemError)
+  {
+    try await edit.requireSameName(parent, place.parentName)
+    try edit.requirePermission([.write, .execute], in: parent, place.access)
+    guard try await edit.entry(name, in: parent) == nil else { throw .alreadyExists }
   }
 
   /// Commits another name for an existing file, and describes the file.
@@ -143,9 +164,7 @@ package struct Creations: Sendable {
         edit throws(FilesystemError) in
         edit.caller = request.caller
         edit.roomRequest = RoomRequest(writer: request.caller.path, reach: .allItems)
-        try await edit.requireSameName(parent, place.parentName)
-        try edit.requirePermission([.write, .execute], in: parent, place.access)
-        guard try await edit.entry(name, in: parent) == nil else { throw .alreadyExists }
+        try await Self.requireFree(name, in: parent, at: place, &edit)
         return try await make(&edit, parent, name, place)
       }
       // Block the queues of the directories that the link depends on, so that busy ones cannot starve it.

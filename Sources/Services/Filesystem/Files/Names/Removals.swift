@@ -77,13 +77,7 @@ package struct Removals: Sendable {
           guard entry.fileID == found.state.fileID else { throw .keyOutdated(entry.fileID) }
           try await Self.requireRemovable(credential: entry.fileID, in: parent, place.access, expecting: kind, &edit)
         }
-        try await Self.requireUnchanged(entry, if: kind, &edit)
-        if try await EntryRemoval.removeDanglingEntry(entry, from: parent, &edit) { return nil }
-        try await EntryRemoval.checkSticky(entry.fileID, in: parent, place.access, &edit)
-        if entry.type == .directory, kind == .file { throw .isDirectory }
-        if entry.type != .directory, kind == .directory { throw .notDirectory }
-        try await displacement.remove(entry, in: parent, &edit)
-        return displacement.newItem == nil ? nil : entry.fileID
+        return try await Self.remove(entry, from: parent, expecting: kind, place.access, displacement, &edit)
       }
       return try await self.core.nilIfRemoved([parent]) { () throws(FilesystemError) -> TrashItem? in
         if found.state.type == .credential {
@@ -121,6 +115,22 @@ package struct Removals: Sendable {
     }
     if path.fileReference.isInTrash { await self.trash.ledger.requestScan() }
     return item
+  }
+
+  /// Removes an entry of a directory that the caller may write.
+  ///
+  /// - Returns: the entry's file if it has gone to the trash.
+  static func remove(
+    _ entry: DirectoryEntry, from parent: InodeState, expecting kind: ExpectedFileType, _ access: PathAccess,
+    _ displacement: Displacement, _ edit: inout Edit
+  ) async throws(FilesystemError) -> FileID? {
+    try await Self.requireUnchanged(entry, if: kind, &edit)
+    if try await EntryRemoval.removeDanglingEntry(entry, from: parent, &edit) { return nil }
+    try await EntryRemoval.checkSticky(entry.fileID, in: parent, access, &edit)
+    if entry.type == .directory, kind == .file { throw .isDirectory }
+    if entry.type != .directory, kind == .directory { throw .notDirectory }
+    try await displacement.remove(entry, in: parent, &edit)
+    return displacement.newItem == nil ? nil : entry.fileID
   }
 
   /// Applies the rules for removing a credential file. A name without an inode locks no holder out, so a removal of any

@@ -24,31 +24,54 @@ package struct Uploads: Sendable {
   ) async throws(FilesystemError) -> Upload {
     _ = try request.writingPrincipal()
     return try await self.core.retryingPathLookup { () throws(FilesystemError) -> Upload? in
-      let (parent, name, place) = try await self.core.resolveParentAndName(
-        path, for: request.caller, follow: !takesName)
+      let (parent, _, place) = try await self.core.resolveParentAndName(path, for: request.caller, follow: !takesName)
       guard
         try await self.requireUploadPermission(
           to: place, parent, mustBeNew: mustBeNew, takesName: takesName, replaced: replaced, request),
-        let volume = try await self.core.volumeForChildrenIfPresent(of: parent)
+        var upload = try await self.emptyUpload(
+          to: path.fileReference, at: place, mode: mode, unix: unix, mustBeNew: mustBeNew, takesName: takesName,
+          replaced: replaced, request)
       else { return nil }
-      let fileID = try await self.core.numbers.next(in: volume, for: request)
-      let content = ContentPart(
-        fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Filesystem.randomContentID(),
-        modified: self.core.now())
-      var upload: Upload = Upload(
-        uploads: self, volume: volume, fileID: fileID, key: FileKey.random(), path: path.fileReference, parent: parent,
-        name: name,
-        hasRequestedName: place.isNamedDirectly(by: path.fileReference), parentName: place.parentName,
-        access: place.access, shareLocation: place.shareLocation, mustBeNew: mustBeNew,
-        takesName: takesName, replaced: replaced, mode: mode, unix: unix, request: request,
-        displacement: await self.displacement(byUploadTo: place, mustBeNew: mustBeNew, request),
-        change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.core.now())
       if upload.displacement.mayKeepFile, let file = place.found?.state, let known = file.lastCachedVersion {
         upload.replacedContent = ContentComparison(
           with: known.record, key: file.key, place.access, for: request.caller, in: self.core)
       }
       return upload
     }
+  }
+
+  /// A whole small file that the caller names in an edit of its own, which checks the permissions. Nothing is stored
+  /// before that. Nil when the directory was removed.
+  func sealedUpload(of data: [UInt8], to place: ResolvedPath, mode: Mode, _ request: OperationContext)
+    async throws(FilesystemError) -> Upload?
+  {
+    guard var upload = try await self.emptyUpload(to: FileReference(place.path), at: place, mode: mode, request) else {
+      return nil
+    }
+    try await self.core.content.write(data[...], at: 0, to: &upload.change, key: upload.key, version: nil)
+    upload.change.finishTree()
+    return upload
+  }
+
+  /// Nil when the directory was removed.
+  private func emptyUpload(
+    to path: FileReference, at place: ResolvedPath, mode: Mode, unix: UnixAttributes? = nil, mustBeNew: Bool = false,
+    takesName: Bool = false, replaced: ExpectedFile? = nil, _ request: OperationContext
+  ) async throws(FilesystemError) -> Upload? {
+    guard let parent = place.parentWithinHome, let name = place.nameWithinHome,
+      let volume = try await self.core.volumeForChildrenIfPresent(of: parent)
+    else { return nil }
+    let fileID: FileID = try await self.core.numbers.next(in: volume, for: request)
+    let content: ContentPart = ContentPart(
+      fileID: fileID, version: 1, sectorSize: volume.sectorSize, contentID: Filesystem.randomContentID(),
+      modified: self.core.now())
+    return Upload(
+      uploads: self, volume: volume, fileID: fileID, key: FileKey.random(), path: path, parent: parent, name: name,
+      hasRequestedName: place.isNamedDirectly(by: path), parentName: place.parentName, access: place.access,
+      shareLocation: place.shareLocation, mustBeNew: mustBeNew, takesName: takesName, replaced: replaced, mode: mode,
+      unix: unix, request: request,
+      displacement: await self.displacement(byUploadTo: place, mustBeNew: mustBeNew, request),
+      change: FileContentIO.ChangedContent(content: content, tree: IntegrityTree()), startTime: self.core.now())
   }
 
   func displacement(byUploadTo place: ResolvedPath, mustBeNew: Bool, _ request: OperationContext) async -> Displacement

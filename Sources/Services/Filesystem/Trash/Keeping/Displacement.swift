@@ -91,9 +91,31 @@ final class Displacement: Sendable {
       self.state.withLock { $0.keptEntry = nil }
       do throws(FilesystemError) { result = .success(try await commit()) } catch { result = .failure(error) }
     } while await self.prepareRetry(after: &result)
-    let state = self.state.withLock { $0 }
-    await state.copy?.deleteUnlessNamed()
+    await self.state.withLock { $0.copy }?.deleteUnlessNamed()
     let success: Value = try result.get()
+    await self.report()
+    return success
+  }
+
+  /// Runs `commit`, whose edit uses the displacements of a transaction. These need no copy or comparison. If the commit
+  /// does not fit, it runs once more, and keeps only what must be kept.
+  static func runTogether<Value>(_ all: [Displacement], _ commit: () async throws(FilesystemError) -> Value)
+    async throws(FilesystemError) -> Value
+  {
+    let success: Value
+    do throws(FilesystemError) { success = try await commit() } catch {
+      guard error.mayBeCausedByKeeping, all.count(where: { $0.keepLess(after: error, atOnce: true) }) > 0 else {
+        throw error
+      }
+      success = try await commit()
+    }
+    for displacement in all { await displacement.report() }
+    return success
+  }
+
+  /// Tells the trash what a successful commit has done.
+  private func report() async {
+    let state: State = self.state.withLock { $0 }
     if let obstacle = state.obstacle {
       await self.trash.ledger.observer.couldNotKeepFile(obstacle, writer: self.request.caller.path, in: self.filesystem)
     }
@@ -103,7 +125,6 @@ final class Displacement: Sendable {
       self.trash.ledger.observer.didAdd(item)
     }
     if state.newItem != nil || state.hasDeletedVersions { await self.trash.ledger.requestScan() }
-    return success
   }
 
   /// Returns true at most seven times: for a comparison, three copies, and three times to keep less.
@@ -138,14 +159,20 @@ final class Displacement: Sendable {
       self.state.withLock { $0.copyFailure = failure }
       return true
     }
-    return self.state.withLock { state in
-      if state.hasMovedVersions, state.mayMoveVersions {
-        state.mayMoveVersions = false
-      } else if state.hasKeptFile, state.mayKeepFile, self.retention.mayDeleteInstead {
-        (state.mayKeepFile, state.obstacle) = (false, failure)
-      } else {
-        return false
+    return self.keepLess(after: failure, atOnce: false)
+  }
+
+  /// Leaves the versions behind in the next attempt, or else deletes the file. Returns false if nothing can be saved.
+  ///
+  /// - Parameter atOnce: whether to do both.
+  private func keepLess(after failure: FilesystemError, atOnce: Bool) -> Bool {
+    self.state.withLock { state in
+      let leavesVersions: Bool = state.hasMovedVersions && state.mayMoveVersions
+      if leavesVersions { state.mayMoveVersions = false }
+      guard atOnce || !leavesVersions, state.hasKeptFile, state.mayKeepFile, self.retention.mayDeleteInstead else {
+        return leavesVersions
       }
+      (state.mayKeepFile, state.obstacle) = (false, failure)
       return true
     }
   }
@@ -164,7 +191,7 @@ final class Displacement: Sendable {
 
   /// Removes a name. The caller must have checked the permissions.
   func remove(_ entry: DirectoryEntry, in directory: InodeState, _ edit: inout Edit) async throws(FilesystemError) {
-    if !self.request.deletesVersions,
+    if !self.request.deletesVersions, !self.request.isTransaction,
       let saved = try await SavedFiles.successor(
         ofRemoved: entry, in: directory, isFromMount: self.retention.isForMount, &edit)
     {
@@ -185,7 +212,7 @@ final class Displacement: Sendable {
   func versions(
     forNew file: DirectoryEntry, in directory: InodeState, _ edit: inout Edit
   ) async throws(FilesystemError) -> [FileHistory.Item] {
-    guard file.type == .file, self.state.withLock({ $0.mayMoveVersions }),
+    guard file.type == .file, !self.request.isTransaction, self.state.withLock({ $0.mayMoveVersions }),
       let (aside, isWorthAVersion) = try await SavedFiles.predecessor(of: file, in: directory, &edit)
     else { return [] }
     let (former, next) = (try await edit.attributes(of: aside.fileID), try await edit.attributes(of: file.fileID))
@@ -278,7 +305,8 @@ final class Displacement: Sendable {
   private func isDuplicate(
     _ entry: DirectoryEntry, of successor: Successor, _ edit: inout Edit
   ) async throws(FilesystemError) -> Bool {
-    guard self.mayKeepFile, let former = try await self.readableRecord(entry.fileID, &edit) else { return false }
+    guard self.mayKeepFile, !self.request.isTransaction, let former = try await self.readableRecord(entry.fileID, &edit)
+    else { return false }
     let stamp: ContentComparison.Stamp = ContentComparison.Stamp(former)
     guard self.retention.cause == .rename, let key = successor.key else { return successor.duplicate == stamp }
     guard let renamed = try await self.readableRecord(successor.attributes.fileID, &edit),

@@ -13,8 +13,10 @@ struct FileHistory: Sendable {
     let name: TrashName
   }
 
-  /// The most bytes of records that follow a file in one commit.
+  /// The most bytes of records that one request moves or deletes along with its files. Other versions stay behind.
   private static let followingByteCountMax: Int = SectorLimits.commitByteCountMax / 4
+  /// The least that a version counts for, so that versions take at most half of a commit's records.
+  private static let versionByteCountMin: Int = Self.followingByteCountMax / (SectorLimits.commitRecordsMax / 2)
 
   /// The directory that contains the versions. It must be open in the edit.
   private var directory: InodeState
@@ -115,9 +117,8 @@ struct FileHistory: Sendable {
     var staying = self
     let versions = self.versions
     (staying.versions, self.versions, self.doubtfulItems, self.directory) = ([], [], [], rename.to)
-    var room = hasRoom ? Self.followingByteCountMax : 0
     for version in versions.reversed() {
-      if let moved = try await Self.move(version, rename, room: &room, &edit) {
+      if let moved = try await Self.move(version, rename, hasRoom: hasRoom, &edit) {
         self.versions.insert(moved, at: 0)
       } else {
         staying.versions.append(version)
@@ -128,7 +129,7 @@ struct FileHistory: Sendable {
 
   /// Moves one version; nil if it cannot follow.
   private static func move(
-    _ version: Item, _ rename: Rename, room: inout Int, _ edit: inout Edit
+    _ version: Item, _ rename: Rename, hasRoom: Bool, _ edit: inout Edit
   ) async throws(FilesystemError) -> Item? {
     let (name, file) = (version.name.renamed(to: rename.toName), version.entry.fileID)
     let staysInDirectory = rename.from.fileID == rename.to.fileID
@@ -142,10 +143,8 @@ struct FileHistory: Sendable {
     guard staysInDirectory || file.generation == rename.to.fileID.generation, let component = name.encodedName,
       try await edit.entry(component, in: rename.to) == nil, let draft = try await edit.intactDraft(file)
     else { return nil }
-    if let record = draft.old {
-      room -= record.content.body.count + record.attributes.body.count + record.links.body.count
-    }
-    guard room > 0, let own = draft.currentAttributes?.rules else { return nil }
+    let byteCount: Int = draft.old.map { $0.content.body.count + $0.attributes.body.count + $0.links.body.count } ?? 0
+    guard hasRoom, Self.takeRoom(byteCount, &edit), let own = draft.currentAttributes?.rules else { return nil }
     // Members read everything in a share. So private versions must not enter one, and shared ones stay in theirs.
     let crossing = try await ShareCrossing.between(
       rename.sourceAncestors, rename.targetAncestors, isBinding: own.owner != edit.caller.path, &edit)
@@ -169,6 +168,12 @@ struct FileHistory: Sendable {
     }
     try await edit.removeEntry(version.entry.name, in: rename.from)
     return Item(entry: try await rename.insertMoved(renamed, as: component, &edit), name: name)
+  }
+
+  /// Counts a version for the present request. Returns false if the commit has no room for it.
+  private static func takeRoom(_ byteCount: Int, _ edit: inout Edit) -> Bool {
+    edit.versionByteCount += max(byteCount, Self.versionByteCountMin)
+    return edit.versionByteCount <= Self.followingByteCountMax
   }
 
   // MARK: Access
@@ -224,13 +229,14 @@ struct FileHistory: Sendable {
 
   // MARK: Deleting
 
-  /// Returns the versions that the caller may delete. The others stay behind.
+  /// Returns the versions that the caller may delete, and that fit into the commit. The others stay behind.
   func leavingClosedBehind(
     _ file: AttributesPart, _ access: PathAccess, _ edit: inout Edit
   ) async throws(FilesystemError) -> [DirectoryEntry] {
     var (open, closed): ([DirectoryEntry], FileHistory) = ([], FileHistory(in: self.directory))
     for item in self.versions {
-      if try await self.isOpen(item, access, &edit) { open.append(item.entry) } else { closed.versions.append(item) }
+      let isDeleted: Bool = try await self.isOpen(item, access, &edit) && Self.takeRoom(0, &edit)
+      if isDeleted { open.append(item.entry) } else { closed.versions.append(item) }
     }
     try await closed.stayBehind(file, &edit)
     return open

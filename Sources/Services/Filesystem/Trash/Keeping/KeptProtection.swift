@@ -39,6 +39,12 @@ struct KeptProtection: Sendable {
     return true
   }
 
+  /// Whether a file stays in its share and under its rule, so that it can move without ``prepareMove(from:to:by:)``.
+  func needsNoPreparation(from source: ResolvedPath, to target: ResolvedPath) -> Bool {
+    source.shareLocation?.folder == target.shareLocation?.folder
+      && self.seconds(above: source) == self.seconds(above: target)
+  }
+
   /// Call it before a directory gets a rule, and ``release(at:by:)`` afterwards.
   func prepare(_ rule: TrashRule, at place: ResolvedPath, by caller: CallerIdentity) async throws(FilesystemError) {
     let above: UInt32? = self.seconds(above: place)

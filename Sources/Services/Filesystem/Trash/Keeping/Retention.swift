@@ -59,6 +59,8 @@ struct Retention: Sendable {
   let reliesOnTrash: Bool
   /// Whether a removal must succeed even if the trash cannot take the file.
   let prefersTrash: Bool
+  /// False if the operation cannot wait for a copy, so that the inode itself must go to the trash.
+  private let mayCopy: Bool
 
   init(_ cause: Cause, _ policy: TrashPolicy, _ request: OperationContext) {
     self.cause = cause
@@ -67,6 +69,7 @@ struct Retention: Sendable {
     self.ownContentToken = request.origin?.ownContentToken
     self.reliesOnTrash = request.defaultSecondsInTrash > 0
     self.prefersTrash = request.prefersTrash
+    self.mayCopy = !request.isTransaction
   }
 
   /// Whether the request comes from a mounted folder, where programs cannot choose to skip the trash.
@@ -93,7 +96,7 @@ struct Retention: Sendable {
   func fate(of file: File) -> Fate {
     // A credential is valid only at its path, and removing it must lock its principal out.
     guard self.policy != .nothing, file.type != .credential, self.isWorthKeeping(file) else { return .delete }
-    let canCopy = file.type == .file && file.size <= Self.copyByteCountMax
+    let canCopy = self.mayCopy && file.type == .file && file.size <= Self.copyByteCountMax
     switch self.cause {
     case .removal: return .keep
     case .truncation: return canCopy ? .copy : .delete
