@@ -130,6 +130,35 @@ struct HeldFileTests {
     }
   }
 
+  @Test("a transaction can require and remove a held file, but neither replace nor rename it")
+  func transactions() async throws {
+    try await EmbeddedCluster.with { cluster in
+      try await cluster.withClient { client in
+        try await client.makeDirectory("/app")
+        try await client.setAttributes("/app", AttributeChanges(trash: .kept(seconds: 3_600)))
+        try await client.writeBytes([1], to: "/app/plain")
+        let holder = try Holder("/app/job", "claimed", client)
+        let token = try await holder.granted()
+        let refused: [(inout FileTransaction) -> Void] = [
+          { $0.write([2], to: "job") }, { $0.rename("job", to: "new") }, { $0.rename("plain", to: "job") },
+        ]
+        for addStep in refused {
+          var change = client.transaction(in: "/app")
+          addStep(&change)
+          await expectError("WRONG_TYPE") { try await change.commit() }
+        }
+        var change = client.transaction(in: "/app")
+        change.requireLock("job", token: token)
+        change.remove("job")
+        change.write([3], to: "done")
+        _ = try await change.commit()
+        #expect(try await client.readFiles(in: "/app").files.map(\.path) == ["done", "plain"])
+        #expect(try await client.trash(of: "/app").isEmpty)
+        await holder.cancel()
+      }
+    }
+  }
+
   @Test("a holder promises no time during an outage, and then resumes with its file and token", arguments: [1, 3])
   func outage(nodeCount: Int) async throws {
     try await EmbeddedCluster.with { cluster in

@@ -57,13 +57,13 @@ extension Client {
 
   /// Returns when the path leads to another file, which a second holder could lock.
   ///
-  /// - Parameter orRemoval: whether to return also when the path leads to no file.
+  /// - Parameter orRemoval: whether to return also when the path leads to no file that the caller may see.
   func waitForReplacement(of file: FileID, at path: String, orRemoval: Bool) async throws {
     while true {
       try await Task.sleep(for: Self.lockPathCheckInterval)
       do { if try await self.stat(path).id != file { return } } catch {
         let reason: BlocktreeError.Reason? = (error as? BlocktreeError)?.reason
-        if orRemoval, reason == .notFound || reason == .notDirectory { return }
+        if orRemoval, reason == .notFound || reason == .notDirectory || reason == .permissionDenied { return }
       }
     }
   }

@@ -166,12 +166,17 @@ package struct ClusterLocks: Sendable {
     return locks
   }
 
+  /// The bytes whose exclusive lock keeps a held file. Any reader may lock the byte of flock(2), which follows them.
+  package static let heldFileRange: Range<UInt64> = 0..<1 << 63
+
   /// The held files that this member stores, and whether each has a stored exclusive lock. The result may be stale.
   package func heldFiles() async throws(SectorError) -> [(file: FileID, isLocked: Bool)] {
     try await self.log.readFromDisk { store throws(StoreError) -> [(file: FileID, isLocked: Bool)] in
       var files: [(file: FileID, isLocked: Bool)] = []
       for inode in try store.inodes(flag: .held).map({ InodeNumber($0) }) {
-        let isLocked: Bool = try Self.locks(of: inode, in: store).grants.contains { $0.kind == .exclusive }
+        let isLocked: Bool = try Self.locks(of: inode, in: store).grants.contains { grant in
+          grant.kind == .exclusive && grant.range.overlaps(Self.heldFileRange)
+        }
         files.append((FileID(generation: self.log.generation, inode: inode), isLocked))
       }
       return files

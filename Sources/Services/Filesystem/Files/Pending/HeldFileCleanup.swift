@@ -107,7 +107,7 @@ package struct HeldFileCleanup: Sendable {
 
   private func setLock(_ kind: LockKind?, on file: FileID, holder: LockHolder) async throws(FilesystemError) -> UInt64 {
     let request: LockRequest = LockRequest(
-      holder: holder, kind: kind, range: 0..<UInt64.max, owner: self.core.identity.path)
+      holder: holder, kind: kind, range: ClusterLocks.heldFileRange, owner: self.core.identity.path)
     let volume: any Volume = try await self.core.volumes.volume(of: file)
     do { return try await volume.changeLock(request, on: file).token } catch { throw volume.failure(error) }
   }

@@ -139,7 +139,10 @@ struct HeldFileTests {
       try await self.lock(live, .exclusive, by: .random(), filesystem)
       try await self.lock(released, .exclusive, by: holder, filesystem)
       try await self.lock(self.create("/d/awaited", filesystem), .shared, by: .random(), filesystem)
-      for number in 0..<70 { try await self.create("/d/\(number)", filesystem) }
+      // A reader can get this lock.
+      let flock = LockRequest(holder: .random(), kind: .exclusive, range: 1 << 63..<1 << 63 + 1, owner: path("/owner"))
+      _ = try await filesystem.changeLock(flock, on: self.create("/d/flocked", filesystem))
+      for number in 0..<69 { try await self.create("/d/\(number)", filesystem) }
       try await filesystem.put("/d/plain", [1])
       try await cleanup.run()
       #expect(try await filesystem.names("/d").count == 74)
