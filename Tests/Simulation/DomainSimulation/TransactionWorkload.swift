@@ -80,6 +80,7 @@ package enum TransactionWorkload: String, CaseIterable, Sendable {
       return .transact(checks(present.prefix(2)), writes: writes)
     case .onCall:
       // An append changes the checked file, but not its directory.
+      if random.chance(25) { return .append(pair[0], Self.entry(0, id)) }
       if let off = present.first(where: { Self.sum(files[$0, default: ""]) == 0 }) {
         return .append(off, Self.entry(1, id))
       }

@@ -52,6 +52,11 @@ struct TransactionWorld: Sendable {
   /// Starts all writers at once, so that they conflict, and so that the fault hits their calls.
   private func runRound(_ works: [TransactionWork], with injector: FaultInjector?) async throws {
     let random: WorldRandom = WorldRandom()
+    // A distant member's commits arrive long after their checks.
+    let distant: [NetworkLink] = NetworkLink.all(leaving: random.number(0...(SimulatedCluster.memberCount - 1)))
+    let delay: Duration = .microseconds(random.element(of: [100, 1_000, 5_000]))
+    for link in distant { link.setDelay(delay) }
+    defer { for link in distant { link.setDelay(NetworkLink.normalDelay) } }
     try await withThrowingTaskGroup(of: Void.self) { group in
       for work in works {
         for person in self.people {

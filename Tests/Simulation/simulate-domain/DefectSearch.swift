@@ -25,6 +25,7 @@ struct DefectSearch {
     for name in DefectNames.all {
       var options = self.options
       options.defect = name
+      options.runsTransactions = name.hasPrefix(DefectNames.transactionPrefix)
       let summary = try WorldRunner(options).runWorlds()
       let outcome =
         summary.failedCount > 0
