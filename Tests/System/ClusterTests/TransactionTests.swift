@@ -137,6 +137,18 @@ struct TransactionTests {
     }
   }
 
+  @Test("a transaction cannot read all files of a directory that hides names")
+  func hiddenNames() async throws {
+    try await EmbeddedCluster.with(1, hasDefaults: true) { cluster in
+      let ann = try await cluster.addUser("/ann")
+      try await withClient(ann) { client in
+        #expect(try await client.readFiles(in: "/").directoryToken == nil)
+        var transaction = client.transaction(in: "/")
+        await expectError("hides names") { try await transaction.readFiles() }
+      }
+    }
+  }
+
   @Test("endless conflicts end at the client's timeout")
   func timeout() async throws {
     try await Self.withFiles { client in

@@ -9,8 +9,8 @@ public struct FileSnapshot: Hashable, Sendable {
   /// The files that exist, in the order of the request, or else sorted by name.
   public var files: [FileContent]
   /// The content token of the directory at the same moment. It changes when a file directly in the directory is added,
-  /// removed, renamed or replaced.
-  public var directoryToken: String
+  /// removed, renamed or replaced. Nil if the caller may not know all names in the directory.
+  public var directoryToken: String?
 
   /// The file at a path below the directory; nil if it does not exist, or was not read.
   public subscript(path: String) -> FileContent? { self.files.first { $0.path.hasSameBytes(as: path) } }
@@ -49,7 +49,7 @@ extension FileOperations {
       throw BlocktreeError.malformedAnswer("files")
     }
     let files: [FileContent] = readsNothing ? [] : try read.files.filter(\.hasInfo).map(FileContent.init)
-    return FileSnapshot(files: files, directoryToken: read.directoryToken)
+    return FileSnapshot(files: files, directoryToken: read.directoryToken.isEmpty ? nil : read.directoryToken)
   }
 }
 

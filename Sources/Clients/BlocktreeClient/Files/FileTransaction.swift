@@ -59,7 +59,12 @@ public struct FileTransaction: Sendable {
   private mutating func readDirectory() async throws -> FileSnapshot {
     let hasEarlierReads: Bool = !self.reads.isEmpty
     let snapshot: FileSnapshot = try await self.operations.readFiles(in: self.directory)
-    try self.record(".", token: snapshot.directoryToken)
+    guard let token = snapshot.directoryToken else {
+      throw BlocktreeError(
+        code: .permissionDenied, reason: .permissionDenied,
+        message: "\(self.directory): The directory hides names from the caller; read its files by name.")
+    }
+    try self.record(".", token: token)
     // An append does not change the directory's token.
     for file in snapshot.files { try self.record(file.path, token: file.token) }
     if hasEarlierReads { _ = try await self.readAndRecord(self.reads.map(\.path)) }

@@ -33,9 +33,10 @@ extension EverydayWork {
     for name in ["edited", "moved", "removed", "lock"] { try await self.put(name, "ledger/\(name)") }
     try await self.ann.withLockedFile(self.path("ledger/lock"), .exclusive) { token in
       let before = try await self.bob.readFiles(in: link)
+      let names = try #require(before.directoryToken)
       var change = self.ann.transaction(in: link)
       change.requireUnchanged("edited", token: try #require(before["edited"]).token)
-      change.requireUnchanged(".", token: before.directoryToken)
+      change.requireUnchanged(".", token: names)
       change.requireExists("sub")
       change.requireAbsent("made")
       change.requireLock("lock", token: token)
@@ -44,7 +45,7 @@ extension EverydayWork {
       change.remove("removed")
       change.makeDirectory("made")
       let failures: [String: (inout FileTransaction) -> Void] = [
-        "FILE_CHANGED": { $0.requireUnchanged("lock", token: before.directoryToken) },
+        "FILE_CHANGED": { $0.requireUnchanged("lock", token: names) },
         "NOT_FOUND": { $0.requireExists("nothing") }, "ALREADY_EXISTS": { $0.requireAbsent("sub") },
         "FENCED": { $0.requireLock("moved", token: token) },
       ]

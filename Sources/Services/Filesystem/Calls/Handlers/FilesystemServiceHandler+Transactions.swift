@@ -11,6 +11,8 @@ extension FilesystemServiceHandler {
   func readFiles(_ request: Blocktree_V1_ReadFilesRequest, _ call: Invocation)
     async throws(FilesystemError) -> Blocktree_V1_ReadFilesResponse
   {
+    // Only the leader can hold back the writers of our client libraries. Plain gRPC clients may call any member.
+    if self.runner.sendsToLeader(call) { try await self.filesystem.role.refuseIfFollowing() }
     let paths: [RelativePath] = try Self.elements(
       request.paths, "paths", limit: Snapshots.fileCountMax, as: RequestElement.path, RelativePath.init(request:))
     let snapshot: Snapshots.Snapshot = try await Snapshots(core: self.filesystem).read(
