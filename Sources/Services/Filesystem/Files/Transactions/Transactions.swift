@@ -7,7 +7,7 @@ internal import Trust
 
 /// Performs transactions. Each is one request in a batch, and so part of one commit.
 struct Transactions: Sendable {
-  /// What the last attempt of a request has found.
+  /// The findings of a request's last attempt.
   private final class Findings: Sendable {
     let tokens: Mutex<[ContentToken?]> = Mutex([])
     /// The file at the path of each check.
