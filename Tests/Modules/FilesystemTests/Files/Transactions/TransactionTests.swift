@@ -8,6 +8,7 @@ import TestClusters
 import TestDomains
 import TestSupport
 import Testing
+import Transport
 import Trust
 
 @testable import Filesystem
