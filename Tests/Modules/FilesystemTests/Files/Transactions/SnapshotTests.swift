@@ -111,18 +111,19 @@ struct SnapshotTests: TeamSuite {
       try await owner.mkdir("/p/d")
       let files = T(owner.filesystem, "/p/d")
       for round in 0..<8 { try await files.transact((0..<25).map { T.write("\(25 * round + $0)", "0") }.joined()) }
-      let isDone = Atomic(false)
+      final class Readers: Sendable { let areDone = Atomic(false) }
+      let readers = Readers()
       try await withThrowingTaskGroup { group in
         for writer in 0..<8 {
           group.addTask {
             for round in 1... {
-              if isDone.load(ordering: .relaxed) { break }
+              if readers.areDone.load(ordering: .relaxed) { break }
               let steps = T.write("\(writer)", "\(round)") + T.write("\(writer + 100)", "\(round)")
               try await files.transact("permanent: true " + steps)
             }
           }
         }
-        defer { isDone.store(true, ordering: .relaxed) }
+        defer { readers.areDone.store(true, ordering: .relaxed) }
         for _ in 0..<10 {
           let all = try await files.read()
           #expect(all.count == 200 && (0..<8).allSatisfy { all["\($0)"] == all["\($0 + 100)"] })
