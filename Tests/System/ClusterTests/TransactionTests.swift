@@ -142,7 +142,8 @@ struct TransactionTests {
     try await EmbeddedCluster.with(1, hasDefaults: true) { cluster in
       let ann = try await cluster.addUser("/ann")
       try await withClient(ann) { client in
-        #expect(try await client.readFiles(in: "/").directoryToken == nil)
+        let listed = try await client.readFiles(in: "/")
+        #expect(listed.directoryToken == nil)
         var transaction = client.transaction(in: "/")
         await expectError("hides names") { try await transaction.readFiles() }
       }
