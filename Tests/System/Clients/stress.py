@@ -417,6 +417,18 @@ def registry_example(domain: ReplicatedDomain, programs: Programs) -> None:
     wait_for({})
 
 
+def transactions_at_a_site(domain: ReplicatedDomain, programs: Programs) -> None:
+    """The package finds a site by the base directory, also through a symbolic link."""
+    site_endpoint(domain, programs)
+    domain.btrpc("mkdir", "/site/data")
+    domain.btrpc("ln", "-s", "site/data", "/linked")
+    library = programs.library()
+    with library.lock("/site/data/held", content=b"address") as lock, library.transaction("/site/data") as transaction:
+        transaction.require_lock(lock)
+        transaction.write("copy", transaction.read("held"))
+    expect_equal(programs.library().read_files("/linked")["copy"].data, b"address")
+
+
 def errors_in_json(domain: ReplicatedDomain, programs: Programs) -> None:
     def failure(*words: str, output: str = "/dev/null") -> tuple[str | None, bool]:
         with open(output, "wb") as file:
@@ -434,7 +446,7 @@ def errors_in_json(domain: ReplicatedDomain, programs: Programs) -> None:
 
 CHECKS = (
     *(errors_in_json, guide_has_examples, leader_example, config_example, jobs_example, registry_example),
-    *(bank_example, lock_warning, lock_promises, replaced_lock_file, own_release),
+    *(bank_example, transactions_at_a_site, lock_warning, lock_promises, replaced_lock_file, own_release),
     *(waiting_calls, silent_node, contended_lock, drained_lock),
 )
 

@@ -36,6 +36,8 @@ LEASE_MARGIN: float = 2.0
 # A process without contact to the leader still answers, but its lease runs out. Below this, the lock moves.
 LEASE_MS_MIN: int = 5000
 OPENING_COUNT_MAX: int = 8
+# The errors for a path without a file. A caller that may not list a parent gets no NOT_FOUND.
+PATH_GONE: set[str] = {"NOT_DIRECTORY", "NOT_FOUND", "PERMISSION_DENIED"}
 
 
 def now() -> float:
@@ -414,6 +416,6 @@ class Lock:
                 )
             except Error as error:
                 # A missing file has no second holder. But a held file's lock promises that the file exists.
-                is_gone = self._held is not None and error.reason == "NOT_FOUND"
+                is_gone = self._held is not None and error.reason in PATH_GONE
             if is_gone:
                 self._has_ended.set()

@@ -15,7 +15,7 @@ from .v1 import filesystem_pb2 as fs
 class Snapshot(dict[str, fs.FileContent]):
     """Files as of one moment, by their relative paths. Each has `data` and `info`. Absent files have no key."""
 
-    #: The content token of the directory, which stands for the names in it.
+    #: The content token of the directory, which stands for the names in it. Empty if the caller may not know them.
     directory_token: str = ""
 
 

@@ -97,6 +97,9 @@ class Transaction:
     def _note(self, paths: list[str], snapshot: Snapshot) -> None:
         tokens: dict[str, str] = {path: file.info.content_token for path, file in snapshot.items()}
         tokens["."] = snapshot.directory_token
+        if "." in paths and not snapshot.directory_token:
+            message: str = "A transaction cannot depend on names that the caller may not list; read named files"
+            raise self._error(".", message, grpc.StatusCode.PERMISSION_DENIED, "PERMISSION_DENIED")
         for path in paths:
             if self._seen.setdefault(path, tokens.get(path)) != tokens.get(path):
                 raise self._note_conflict(path)

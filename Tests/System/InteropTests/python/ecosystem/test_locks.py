@@ -122,6 +122,15 @@ def test_refusals_of_a_held_file(domain, path):
         domain.lock(f"{path}-new", content=bytes((64 << 10) + 1))
 
 
+def test_a_held_file_is_lost_when_a_file_takes_the_name_of_its_directory(domain, folder, path, monkeypatch):
+    monkeypatch.setattr(_lock, "PATH_CHECK_INTERVAL", 0.5)
+    domain.make_directory(f"{folder}/d")
+    with pytest.raises(blocktree.Fenced), domain.lock(f"{folder}/d/held", content=b"") as lock:
+        domain.rename(f"{folder}/d", f"{folder}/moved")
+        domain.rename(path, f"{folder}/d")
+        assert lock.wait_for_end(300)
+
+
 def test_the_holder_of_a_removed_file_loses_its_lock_and_leaves_its_successor_alone(domain, folder, monkeypatch):
     monkeypatch.setattr(_lock, "PATH_CHECK_INTERVAL", 0.01)
     first = domain.lock(path := f"{folder}/held", content=b"first")

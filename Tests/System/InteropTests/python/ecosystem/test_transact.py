@@ -179,6 +179,12 @@ def test_a_commit_that_may_be_done_is_not_retried(domain, files, folder, content
     assert refusals == [failure.value]
 
 
+def test_a_transaction_cannot_depend_on_a_filtered_listing():
+    files = SimpleNamespace(ReadFiles=lambda _: fs.ReadFilesResponse(directory_token=""))
+    with pytest.raises(blocktree.PermissionDenied):
+        blocktree.Transaction(files, "/passed", permanent=False).read_files()
+
+
 def test_a_transaction_needs_its_lock(domain, folder, contents):
     def write(data):
         with domain.transaction(folder) as transaction:
