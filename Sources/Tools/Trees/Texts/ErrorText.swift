@@ -97,6 +97,8 @@ package enum ErrorText {
         "\(error.metadata["readers"] ?? "more users") could read it there, whatever its mode, as they "
           + "have the key of the directory", remedy: "to allow that, its owner can use --accept-readers")
     case .wrongType where error.concernsCredential: self.explanation(inMessage: error.message)
+    case .wrongType where error.metadata["cause"] == "HELD", .crossGeneration where error.metadata["cause"] == "HELD":
+      self.explanation(inMessage: error.message)
     case .siteUnconfirmed: self.explanation(inMessage: error.message)
     case .formerPrincipal:
       Explanation(
