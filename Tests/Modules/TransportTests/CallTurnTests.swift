@@ -15,7 +15,7 @@ struct CallTurnTests {
     var numbers: [Int] = []
   }
 
-  /// Each byte of a message is an operation. 0 is a renewal.
+  /// Each byte of a message is an operation. 0 is a renewal, and 200 blocks the loop.
   private struct Service: SessionService {
     let log: Log
 
@@ -28,6 +28,8 @@ struct CallTurnTests {
 
     func perform(_ operations: [UInt8], _ answers: SessionAnswerSender<UInt8>) async {
       self.log.numbers.append(Int(operations[0]))
+      let end = NIODeadline.now() + .milliseconds(operations[0] == 200 ? 510 : 0)
+      while NIODeadline.now() < end {}
       for index in operations.indices { answers.send(1, for: index) }
     }
   }
@@ -118,9 +120,18 @@ struct CallTurnTests {
 
   @Test("A session's messages wait in their order, and another session's renewal does not wait")
   func sessions() async throws {
+    try await self.expectTurns(of: [[[UInt8](repeating: 1, count: 64), [2], [3], [0]], [[0]]], [0, 1, 1, 2, 3, 0])
+  }
+
+  @Test("After a very long turn, turns have four operations")
+  func slowMachine() async throws { try await self.expectTurns(of: [[Array(200..<244)]], [200, 232, 236, 240]) }
+
+  /// - Parameters:
+  ///   - messages: those of each session.
+  ///   - expected: the first operation of each turn.
+  private func expectTurns(of messages: [[[UInt8]]], _ expected: [Int]) async throws {
     try await self.onEventLoop { loop in
-      let (log, outboxes) = (Log(), (0..<2).map { _ in Outbox<SessionReceiver<Service>.Answer>(countMax: .max) })
-      let messages: [[[UInt8]]] = [[[UInt8](repeating: 1, count: 64), [2], [3], [0]], [[0]]]
+      let (log, outboxes) = (Log(), messages.map { _ in Outbox<SessionReceiver<Service>.Answer>(countMax: .max) })
       let ports: NIOLoopBound<[StreamPort]> = try await loop.submit {
         try Self.useUpSlice()
         let ports = try zip(messages, outboxes).map { messages, outbox in
@@ -136,8 +147,8 @@ struct CallTurnTests {
         }
         return NIOLoopBound(ports, eventLoop: loop)
       }.get()
-      while log.numbers.count < 6 { try await Task.sleep(for: .milliseconds(1)) }
-      #expect(log.numbers == [0, 1, 1, 2, 3, 0])
+      while log.numbers.count < expected.count { try await Task.sleep(for: .milliseconds(1)) }
+      #expect(log.numbers == expected)
       for port in ports.value { port.closed() }
       for outbox in outboxes { outbox.close() }
     }

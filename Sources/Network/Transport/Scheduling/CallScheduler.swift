@@ -53,6 +53,10 @@ final class CallScheduler: @unchecked Sendable {
   private var lastNumber: Int = 0
   private var held: [TreePath?: [Waiter]] = [:]
   private var hasTimer: Bool = false
+  /// After a turn so long that it has delayed renewals, turns are smaller until this time.
+  private var smallTurnsEnd: NIODeadline = .distantPast
+
+  var operationCountMax: Int { .now() < self.smallTurnsEnd ? 4 : CallTurn.operationCountMax }
 
   init(_ eventLoop: any EventLoop, pausingWith work: WorkScheduler) { (self.eventLoop, self.work) = (eventLoop, work) }
 
@@ -90,8 +94,9 @@ final class CallScheduler: @unchecked Sendable {
   /// Chooses the next call after the present one and its child tasks have run, so that their time counts.
   private func scheduleTurn() {
     guard !self.queue.isEmpty, !exchange(&self.hasScheduledTurn, with: true) else { return }
-    self.eventLoop.execute {
+    self.eventLoop.execute { [start = NIODeadline.now()] in
       self.eventLoop.execute {
+        if .now() > start + .milliseconds(500) { self.smallTurnsEnd = .now() + .seconds(10) }
         self.hasScheduledTurn = false
         if !self.work.pauseCalls(isSliceOver: self.isSliceOver) { self.giveTurn() }
       }
@@ -106,7 +111,7 @@ final class CallScheduler: @unchecked Sendable {
     let abandoned: [Waiter] = self.queue.removeAbandoned(at: now) { $0.turn.abandonment?.isAbandoned == true }
     for call in abandoned { call.begin() }
     // Several begin, because a read can use up each slice. During a shutdown, all run in one round of the loop.
-    var rest: Int = 8
+    var rest: Int = self.operationCountMax / 4
     while let call = self.queue.popNext(at: now) {
       guard self.work.isShutDown || !self.isFull(call.turn.principal) else {
         self.held[call.turn.principal, default: []].append(call)
@@ -114,7 +119,7 @@ final class CallScheduler: @unchecked Sendable {
       }
       call.begin()
       rest -= 1
-      guard self.work.isShutDown || rest > 0 && self.startedCount < CallTurn.operationCountMax else { break }
+      guard self.work.isShutDown || rest > 0 && self.startedCount < self.operationCountMax else { break }
     }
     self.scheduleTurn()
     self.checkLoadsLater()
@@ -123,7 +128,7 @@ final class CallScheduler: @unchecked Sendable {
   // MARK: Running operations
 
   private func isFull(_ principal: TreePath?) -> Bool {
-    guard let load = self.loads[principal], load.count >= CallTurn.operationCountMax else { return false }
+    guard let load = self.loads[principal], load.count >= self.operationCountMax else { return false }
     // On a busy machine, far fewer operations take seconds.
     let overdue: NIODeadline = .now() - Self.checkInterval - Self.checkInterval
     return load.count >= Self.runningCountMax || load.batches.values.contains { $0.start <= overdue }

@@ -42,7 +42,7 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
     answers.connect(to: port) { try self.write($0) }
   }
 
-  var turnCountMax: Int { self.port.turn == nil ? .max : CallTurn.operationCountMax }
+  var turnCountMax: Int { self.port.turn == nil ? .max : WorkScheduler.current.calls?.operationCountMax ?? .max }
 
   func isRenewal(_ operation: Operation) -> Bool { self.service.isRenewal(operation.request) }
 

@@ -75,13 +75,7 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
   }
 
   private func waitForTurn(_ request: Request?) async -> Turn {
-    let leadsAtOnce = self.state.withLock { state in
-      if state.isBusy { return false }
-      state.isBusy = true
-      return true
-    }
-    if leadsAtOnce { return .lead }
-    return await withCheckedContinuation { continuation in
+    await withCheckedContinuation { continuation in
       let leads = self.state.withLock { state in
         if !state.isBusy {
           state.isBusy = true
