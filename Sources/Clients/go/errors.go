@@ -83,6 +83,7 @@ const (
 	reasonNotServing        = "NOT_SERVING"
 	reasonParentUnreachable = "PARENT_UNREACHABLE"
 	reasonPeerUnreachable   = "PEER_UNREACHABLE"
+	reasonPermissionDenied  = "PERMISSION_DENIED"
 	reasonProfile           = "PROFILE"
 	reasonRedirected        = "REDIRECTED"
 	reasonSessionUnknown    = "SESSION_UNKNOWN"

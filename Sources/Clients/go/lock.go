@@ -266,7 +266,9 @@ func (l *Lock) checkPath(c *Client) {
 	for sleep(l.life, pathCheckInterval) {
 		found, err := c.findFile(l.life, l.path)
 		isReplaced := err == nil && !proto.Equal(found, l.fileID)
-		if isReplaced || l.isHeldFile && errors.Is(err, fs.ErrNotExist) {
+		isHidden := err != nil &&
+			contains([]string{reasonNotFound, reasonNotDirectory, reasonPermissionDenied}, newError(err).Reason)
+		if isReplaced || l.isHeldFile && isHidden {
 			l.noteRenewal(time.Time{}, &Error{Message: "its file was replaced or removed"})
 		}
 	}

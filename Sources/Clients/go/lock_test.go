@@ -188,10 +188,15 @@ func TestLockOfAReplacedFileIsWithdrawn(t *testing.T) {
 	removed, err := client.HoldFile(ctx, "/removed", nil)
 	must(t, err)
 	must(t, client.Remove(ctx, "/removed"))
+	must(t, client.Mkdir(ctx, "/directory"))
+	moved, err := client.HoldFile(ctx, "/directory/held", nil)
+	must(t, err)
+	must(t, client.Rename(ctx, "/directory", "/moved"))
+	must(t, client.WriteFile(ctx, "/directory", nil))
 	replaced, err := client.Lock(ctx, "/replaced", nil)
 	must(t, err)
 	must(t, client.WriteFile(ctx, "/replaced", []byte("new")))
-	for _, lock := range []*Lock{removed, replaced} {
+	for _, lock := range []*Lock{removed, moved, replaced} {
 		<-lock.Done()
 		if lock.IsHeld() || lock.WaitUntilHeld(ctx) {
 			t.Errorf("%s is held", lock.path)

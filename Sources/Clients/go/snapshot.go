@@ -17,7 +17,7 @@ type Snapshot struct {
 	// Files has the files by their paths below the directory. An absent file has no entry.
 	Files map[string]FileContent
 	// DirectoryToken is the content token of the directory. It changes when a file directly in the directory is added,
-	// removed, renamed or replaced.
+	// removed, renamed or replaced. It is empty if the caller may not know all names in the directory.
 	DirectoryToken string
 }
 

@@ -59,6 +59,11 @@ func (t *Transaction) ReadAllFiles() (*Snapshot, error) {
 	snapshot, err := t.client.ReadAllFiles(t.ctx, t.directory)
 	if err != nil {
 		return nil, t.explain(err)
+	} else if snapshot.DirectoryToken == "" {
+		return nil, &Error{
+			Code: codes.PermissionDenied, Reason: reasonPermissionDenied, subject: t.directory,
+			Message: "the directory hides names from the caller: read its files by name",
+		}
 	}
 	paths, isFirst := []string{baseDirectory}, len(t.reads.paths) == 0
 	for name := range snapshot.Files {

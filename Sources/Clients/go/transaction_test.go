@@ -343,6 +343,11 @@ func (p *transactingProcess) Transact(
 	return nil, p.failures[len(p.requests)-1]
 }
 
+func TestTransactionCannotDependOnHiddenNames(t *testing.T) {
+	_, err := newScriptedClient(t, &transactingProcess{}).Begin(limited(t), "/").ReadAllFiles()
+	expectReason(t, err, "PERMISSION_DENIED")
+}
+
 func TestTransactionThatMayBeDoneIsNotRunAgain(t *testing.T) {
 	conflict := &Error{Code: codes.AlreadyExists, Reason: reasonAlreadyExists, Metadata: map[string]string{"check": "0"}}
 	process := &transactingProcess{failures: []error{conflict, &Error{Code: codes.Unavailable}, conflict}}
