@@ -56,7 +56,10 @@ struct DefaultDomainTableTests {
         }
       }
       try await domain.rootOwner.grant("/shop", to: "/", isGroup: true, permission: 5)
-      let opened = entries.filter { Self.allowedByMode.contains($0.row.what) }
+      // Snapshots and transactions do not work in a site's top directory.
+      let opened = entries.filter {
+        Self.allowedByMode.contains($0.row.what) && !["ReadFiles", "Transact"].contains($0.call.method)
+      }
       let first = try #require(opened.first)
       try await eventually("the site knows of the grant") {
         let outcome = try await TableTests.attempt(first, as: .person, by: .call, in: domain)
