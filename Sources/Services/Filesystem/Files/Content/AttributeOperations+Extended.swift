@@ -28,7 +28,7 @@ extension AttributeOperations {
     try ExtendedAttributes.check(name)
     return try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
       guard
-        let (place, inode, known, _) = try await self.core.attemptFileLookup(
+        let (place, inode, known, _) = try await self.core.attemptLookupForChange(
           path, for: request.caller, follow: follow, rotating: .ofDirectoriesAndFile)
       else { return nil }
       try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)

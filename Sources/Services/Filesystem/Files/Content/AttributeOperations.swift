@@ -21,7 +21,8 @@ package struct AttributeOperations: Sendable {
     _ = try request.writingPrincipal()
     return try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
       guard
-        let (place, inode, known, _) = try await self.core.attemptFileLookup(path, for: request.caller, follow: follow)
+        let (place, inode, known, _) = try await self.core.attemptLookupForChange(
+          path, for: request.caller, follow: follow)
       else { return nil }
       try self.core.requirePermission([], of: known.record, at: place, for: request.caller)
       let mayWrite = self.core.permits(.write, of: known.record, at: place, for: request.caller)

@@ -51,7 +51,7 @@ package struct FileWrites: Sendable {
     try change.checkDataSize()
     return try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
       guard
-        let (place, state, known, _) = try await self.core.attemptFileLookup(
+        let (place, state, known, _) = try await self.core.attemptLookupForChange(
           path, for: request.caller, follow: true, rotating: .ofDirectoriesAndFile)
       else { return nil }
       try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
@@ -71,6 +71,8 @@ package struct FileWrites: Sendable {
       let emptying: Emptying? = change.keepsContent(request) ? try await Emptying(at: place, self.trash, request) : nil
       let outcome: Outcome = try await self.changeContent(state, change, emptying, place.access, request) {
         record throws(FilesystemError) in
+        // The file may have lost its name while this change has waited.
+        guard record.links.part.version == known.record.links.part.version else { throw .keyOutdated(record.fileID) }
         try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
       }
       guard let info = outcome.info else { return nil }
@@ -133,7 +135,7 @@ package struct FileWrites: Sendable {
     var info: FileInfo? { if case .done(let info) = self { info } else { nil } }
   }
 
-  /// - Parameter judge: checks permissions with the record that is about to change.
+  /// - Parameter judge: checks the record that is about to change.
   private func changeContent(
     _ state: InodeState, _ change: ContentChange, _ emptying: Emptying?, under lock: RequiredLock? = nil,
     _ access: PathAccess, _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void

@@ -45,6 +45,32 @@ struct TransactionTests: TeamSuite {
     }
   }
 
+  @Test("An append or a new mode reaches the file that has the name, not the one that has just gone to the trash")
+  func changesInPlace() async throws {
+    try await self.withFiles { files, owner, _ in
+      let (filesystem, request) = (owner.filesystem, owner.request)
+      for round in 0..<60 {
+        let (name, appends) = ("f\(round)", round % 2 == 0)
+        try await files.transact(T.write(name, "old"))
+        let check = T.check(name, token: try await files.token(name))
+        let inPlace = Task {
+          try await Task.sleep(for: .microseconds(round * 100))
+          if appends { return try await filesystem.write([0x2b], to: path("/p/d/\(name)"), at: nil, request) }
+          var change = AttributeChange()
+          change.mode = Mode(truncating: 0o600)
+          return try await filesystem.setAttributes(path("/p/d/\(name)"), follow: true, change, request)
+        }
+        let isReplaced = (try? await files.transact(check + T.write(name, "new"))) != nil
+        _ = try await inPlace.value
+        if appends {
+          #expect(try await files.read(name) == [name: isReplaced ? "new+" : "old+"])
+        } else {
+          #expect(try await owner.attributes("/p/d/\(name)").rules.mode == Mode(truncating: 0o600))
+        }
+      }
+    }
+  }
+
   @Test("A failed check or step is named, and nothing changes")
   func refusals() async throws {
     try await self.withFiles { files, owner, _ in
