@@ -8,6 +8,7 @@ import pytest
 from blocktree._errors import Error, make_error
 from blocktree._router import Router
 from blocktree._watch import watch
+from blocktree.v1.filesystem_pb2 import WatchRequest
 
 
 @pytest.mark.parametrize(
@@ -37,7 +38,7 @@ def test_a_watch_retries_one_loop_of_redirects_after_each_report():
         return SimpleNamespace(next=freeze, cancel=lambda: None), SimpleNamespace(position=position), path
 
     positions = [b"1", None, b"2", None, None]
-    reports = watch(SimpleNamespace(call=call), 60, "/site/work", False, b"")
+    reports = watch(SimpleNamespace(call=call), 60, "/site/work", WatchRequest())
     assert [next(reports).position, next(reports).position] == [b"1", b"2"]
     with pytest.raises(Error) as failure:
         next(reports)
