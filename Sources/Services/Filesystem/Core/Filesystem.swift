@@ -299,11 +299,14 @@ package final class Filesystem: Sendable {
   }
 
   /// Changes directories at or below a base, sharing a commit with other pending requests of that base.
-  func commitTransaction(in base: InodeState, _ request: DirectoryChangeRequest) async throws(FilesystemError)
-    -> DirectoryChangeResult
+  /// Users take turns, and a batch has the work of about one commit, because it blocks all of its directories.
+  func commitTransaction(in base: InodeState, _ request: DirectoryChangeRequest, by user: TreePath?)
+    async throws(FilesystemError) -> DirectoryChangeResult
   {
     let base: InodeState = self.inodes.cachedState(base)
-    let response: DirectoryChangeResponse = await base.transactions.submit(request) { requests in
+    let weight: Int = 1 + request.estimatedByteCount / (8 * self.sectors.sectorSize)
+    let response: DirectoryChangeResponse = await base.transactions.submit(request, of: user, weight: weight) {
+      requests in
       await self.blockingChanges(of: requests.flatMap(\.openedDirectories)) {
         await self.performRequests(requests, on: base)
       }
@@ -312,13 +315,15 @@ package final class Filesystem: Sendable {
     return try response.get()
   }
 
-  /// Runs `work`, while no other request of this process changes the directories.
+  /// Runs `work`, while no other request of this process changes the content of these files and directories.
   func blockingChanges<Value, Failure: Error>(
-    of directories: [InodeState], _ work: () async throws(Failure) -> Value
+    of inodes: [InodeState], _ work: () async throws(Failure) -> Value
   ) async throws(Failure) -> Value {
     var files: Set<FileID> = []
-    // Always wait in the order of the ids, to avoid deadlocks.
-    let turns: [InodeState] = directories.filter { files.insert($0.fileID).inserted }.sorted { $0.fileID < $1.fileID }
+    // Always wait in one order, to avoid deadlocks. Files come first, because `Emptying` then waits for the directory.
+    let turns: [InodeState] = inodes.filter { files.insert($0.fileID).inserted }.sorted {
+      ($0.type == .directory ? 1 : 0, $0.fileID) < ($1.type == .directory ? 1 : 0, $1.fileID)
+    }
     return try await self.runInQueues(of: turns.map(self.inodes.cachedState)[...], work)
   }
 

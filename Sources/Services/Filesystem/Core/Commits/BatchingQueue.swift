@@ -3,12 +3,14 @@
 internal import DequeModule
 private import Support
 private import Transport
+internal import Trust
 
 /// Combines requests that change the same resource. One task at a time takes the pending requests of the waiting tasks,
 /// performs them as a batch, and returns each result to its task. So concurrent writes to a directory share commits,
 /// and the queue needs no task of its own.
 ///
-/// Turns are in order of arrival. Cancelling a waiting task does not remove its request.
+/// Requests that name different users alternate. Otherwise turns are in order of arrival. Cancelling a waiting task
+/// does not remove its request.
 final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
   /// The result of waiting.
   private enum Turn: Sendable {
@@ -21,12 +23,22 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
   private struct Waiting: Sendable {
     /// Nil for a task that needs exclusive access.
     let request: Request?
+    let user: TreePath?
+    let weight: Int
+    /// Each round has at most one request of a user.
+    var round: Int = 0
     let continuation: CheckedContinuation<Turn, Never>
   }
 
   private struct State {
     var isBusy = false
     var waiting: Deque<Waiting> = []
+
+    mutating func add(_ new: Waiting) {
+      var new: Waiting = new
+      new.round = self.waiting.last { $0.user == new.user }.map { $0.round + 1 } ?? self.waiting.first?.round ?? 0
+      self.waiting.insert(new, at: self.waiting.lastIndex { $0.round <= new.round }.map { $0 + 1 } ?? 0)
+    }
   }
 
   private let state = Mutex(State())
@@ -39,9 +51,13 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
 
   /// Performs a request, in this task or in another one.
   ///
-  /// - Parameter work: performs a batch and returns one response for each request, in order.
-  func submit(_ request: Request, work: ([Request]) async -> [Response]) async -> Response {
-    switch await self.waitForTurn(request) {
+  /// - Parameters:
+  ///   - weight: the number of requests that this one counts for in a batch.
+  ///   - work: performs a batch and returns one response for each request, in order.
+  func submit(
+    _ request: Request, of user: TreePath? = nil, weight: Int = 1, work: ([Request]) async -> [Response]
+  ) async -> Response {
+    switch await self.waitForTurn(request, of: user, weight: weight) {
     case .done(let response): return response
     case .lead: break
     }
@@ -57,7 +73,7 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
       await Task.yield()
       (former, count) = (count, self.waitingCount)
     }
-    let others = self.takeBatch()
+    let others = self.takeBatch(weighing: self.requestsPerBatchMax - weight)
     let responses = await work([request] + others.compactMap(\.request))
     assert(responses.count == others.count + 1)
     for (waiting, response) in zip(others, responses.dropFirst()) {
@@ -74,24 +90,25 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
     return try await work()
   }
 
-  private func waitForTurn(_ request: Request?) async -> Turn {
+  private func waitForTurn(_ request: Request?, of user: TreePath? = nil, weight: Int = 1) async -> Turn {
     await withCheckedContinuation { continuation in
       let leads = self.state.withLock { state in
         if !state.isBusy {
           state.isBusy = true
           return true
         }
-        state.waiting.append(Waiting(request: request, continuation: continuation))
+        state.add(Waiting(request: request, user: user, weight: weight, continuation: continuation))
         return false
       }
       if leads { continuation.resume(returning: .lead) }
     }
   }
 
-  private func takeBatch() -> [Waiting] {
+  private func takeBatch(weighing weightMax: Int) -> [Waiting] {
     self.state.withLock { state in
-      var taken: [Waiting] = []
-      while taken.count < self.requestsPerBatchMax - 1, let next = state.waiting.first, next.request != nil {
+      var (taken, rest): ([Waiting], Int) = ([], weightMax)
+      while let next = state.waiting.first, next.request != nil, next.weight <= rest {
+        rest -= next.weight
         taken.append(next)
         state.waiting.removeFirst()
       }

@@ -7,7 +7,7 @@ internal import Trust
 /// Reads several small files as of one moment.
 ///
 /// An attempt reads all records, pins their versions, and reads the records again. Versions only grow, so equal ones
-/// prove a common moment. After a conflict, the next attempts block this node's changes of the directories meanwhile.
+/// prove a common moment. After a conflict, the next attempts block this node's writers of these inodes meanwhile.
 struct Snapshots: Sendable {
   struct File: Sendable {
     let name: PathComponent?
@@ -38,6 +38,7 @@ struct Snapshots: Sendable {
     async throws(FilesystemError) -> Snapshot
   {
     var isFirstAttempt: Bool = true
+    var found: [InodeState] = []
     return try await self.core.retryingOutdatedKeys { () throws(FilesystemError) in
       let base: BaseDirectory = try await BaseDirectory(
         directory, holding: paths, rotating: .none, for: caller, in: self.core)
@@ -45,9 +46,10 @@ struct Snapshots: Sendable {
       let canPin: Bool = self.core.role.stores(base.top.state.fileID.generation)
       return try await Retry.onConflict { () throws(FilesystemError) -> Snapshot? in
         try turns.requireWanted()
-        let blocked: [InodeState] = exchange(&isFirstAttempt, with: false) ? [] : base.states
+        let blocked: [InodeState] =
+          exchange(&isFirstAttempt, with: false) ? [] : base.states + exchange(&found, with: [])
         var snapshot: Snapshot = try await self.core.blockingChanges(of: blocked) { () async throws(FilesystemError) in
-          var snapshot: Snapshot = try await self.pin(paths, in: base, for: caller)
+          var snapshot: Snapshot = try await self.pin(paths, in: base, for: caller, &found)
           if !canPin { try await self.readData(of: &snapshot.files, turns: nil) }
           return snapshot
         }
@@ -57,9 +59,10 @@ struct Snapshots: Sendable {
     }
   }
 
-  private func pin(_ paths: [RelativePath], in base: BaseDirectory, for caller: CallerIdentity)
-    async throws(FilesystemError) -> Snapshot
-  {
+  /// - Parameter states: gets the files that the paths lead to, even if the attempt fails.
+  private func pin(
+    _ paths: [RelativePath], in base: BaseDirectory, for caller: CallerIdentity, _ states: inout [InodeState]
+  ) async throws(FilesystemError) -> Snapshot {
     var edit: Edit = Edit(self.core, caller: caller)
     try await base.open(in: &edit)
     let top: InodeRecord = try edit.originalRecord(of: base.top.state)
@@ -72,10 +75,11 @@ struct Snapshots: Sendable {
       }
       if let entry { found.append((index, entry)) }
     }
+    for (_, entry) in found { states.append(try await self.core.state(of: entry)) }
+    let items: [EntryBatch.Item] = await self.records(of: found.map(\.entry), in: top, verifies: true)
     var versions: [Version] = []
-    for (item, (index, _)) in zip(await self.records(of: found.map(\.entry), in: top, verifies: true), found) {
+    for ((item, state), (index, _)) in zip(zip(items, states.suffix(found.count)), found) {
       await LongWork.pauseIfNeeded()
-      let state: InodeState = try await self.core.state(of: item.entry)
       guard let known = try await self.version(of: state, item) else {
         throw try await edit.damageOrConflict(.dataLoss(state.fileID, .missing))
       }

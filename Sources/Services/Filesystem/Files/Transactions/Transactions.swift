@@ -71,7 +71,8 @@ struct Transactions: Sendable {
     }
     do throws(FilesystemError) {
       let result: DirectoryChangeResult = try await Displacement.runTogether(steps.compactMap(\.displacement)) {
-        () throws(FilesystemError) in try await self.core.commitTransaction(in: base.top.state, change)
+        () throws(FilesystemError) in
+        try await self.core.commitTransaction(in: base.top.state, change, by: request.caller.path)
       }
       guard case .performed = result else { return Self.tokens(ofRepeated: transaction) }
       return findings.tokens.withLock { $0 }

@@ -105,11 +105,12 @@ struct SnapshotTests: TeamSuite {
     }
   }
 
-  @Test("Snapshots finish beside busy writers")
-  func busyWriters() async throws {
-    try await self.with { _, _, owner, _ in
+  @Test("Snapshots finish beside busy writers and appenders, at a member and at a gateway", arguments: [false, true])
+  func busyWriters(atGateway: Bool) async throws {
+    try await self.with { _, _, owner, domain in
       try await owner.mkdir("/p/d")
-      let files = T(owner.filesystem, "/p/d")
+      let node = atGateway ? try await self.gateway(to: owner.filesystem, Gate(), domain) : owner.filesystem
+      let files = T(node, "/p/d")
       for round in 0..<8 { try await files.transact((0..<25).map { T.write("\(25 * round + $0)", "0") }.joined()) }
       final class Readers: Sendable { let areDone = Atomic(false) }
       let readers = Readers()
@@ -120,6 +121,7 @@ struct SnapshotTests: TeamSuite {
               if readers.areDone.load(ordering: .relaxed) { break }
               let steps = T.write("\(writer)", "\(round)") + T.write("\(writer + 100)", "\(round)")
               try await files.transact("permanent: true " + steps)
+              _ = try await node.write([65], to: path("/p/d/\(writer + 50)"), at: nil, node.asOwner)
             }
           }
         }
