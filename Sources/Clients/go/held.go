@@ -120,8 +120,7 @@ func (l *lockLease) removeHeldFile() {
 	// The call would open a closed client again.
 	if ctx.Err() == nil {
 		_, _ = l.client.files().Remove(ctx, &blocktreev1.RemoveRequest{
-			Path: l.path, Kind: blocktreev1.RemoveKind_REMOVE_KIND_UNCHANGED, Permanent: true,
-			Expected: &blocktreev1.RemovedFile{FileId: l.heldFile.FileId, Version: l.heldFile.Version},
+			Path: l.path, Known: &blocktreev1.KnownFile{FileId: l.heldFile.FileId},
 		})
 	}
 }

@@ -117,6 +117,13 @@ struct HeldFileTests {
         await expectError("TOO_LARGE") { try await Holder("/new", String(repeating: "a", count: 65_537), client).end() }
         let holder = try Holder("/entry", "a", client)
         try await holder.granted()
+        await expectError("second holder") { try await client.withLockedFile("/entry", .exclusive) { _ in } }
+        try await client.withHeldFile("/changed", content: []) { _ in
+          var changes = AttributeChanges()
+          changes.mode = 0o600
+          _ = try await client.setAttributes("/changed", changes)
+        }
+        await expectError("NOT_FOUND") { try await client.stat("/changed") }
         try await client.remove("/entry")
         await expectError("FENCED") {
           try await client.withHeldFile("/other", content: []) { _ in

@@ -135,7 +135,8 @@ extension Client {
   private func removeHeldFile(_ file: FileInfo, at path: TreePath) async {
     await Task {
       await OpenFile.withMaintenanceTimeout {
-        try? await self.remove(path.description, ifStill: file.id, version: file.version)
+        _ = try? await self.perform(
+          Blocktree_V1_RemoveRequest.with { ($0.path, $0.known.fileID) = (path.description, file.id.message) })
       }
     }.value
   }

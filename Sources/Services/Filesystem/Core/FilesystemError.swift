@@ -39,7 +39,7 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case isCredential(CredentialHolder)
   /// The directory cannot move, because a credential is valid only at its path.
   case containsCredential
-  /// The operation would rename, replace or link a held file.
+  /// The operation would rename, replace or link a held file, or wait for its exclusive lock.
   case isHeld
   /// The cluster that would store a held file in this directory could not remove its name.
   case heldFileNotRemovable
@@ -241,7 +241,7 @@ extension FilesystemError: StatusConvertible {
         reason: "WRONG_TYPE", ["cause": "CONTAINS_CREDENTIAL"])
     case .isHeld:
       .init(
-        .failedPrecondition, "A held file cannot be renamed, replaced or linked; copy or remove it instead.",
+        .failedPrecondition, "A held file cannot be renamed, replaced or linked, or get a second holder.",
         reason: "WRONG_TYPE", ["cause": "HELD"])
     case .heldFileNotRemovable:
       .init(

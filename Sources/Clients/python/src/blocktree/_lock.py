@@ -389,8 +389,7 @@ class Lock:
         """Returns whether it has removed a held file. After a failure, the cluster's leader removes the file."""
         if self._held is None:
             return False
-        expected: fs.RemovedFile = fs.RemovedFile(file_id=self._held.file_id, version=self._held.version)
-        request = fs.RemoveRequest(path=self.path, kind=fs.REMOVE_KIND_UNCHANGED, expected=expected, permanent=True)
+        request: fs.RemoveRequest = fs.RemoveRequest(path=self.path, known=fs.KnownFile(file_id=self._held.file_id))
         try:
             self._files.Remove(request, timeout=timeout)
         except Error:

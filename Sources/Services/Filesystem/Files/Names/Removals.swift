@@ -37,6 +37,7 @@ package struct Removals: Sendable {
         return nil
       }
     }
+    let namesInode: Bool = path.fileReference.fileByID.map { $0.name == nil } ?? false
     let item = try await self.core.retryingPathLookup { () throws(FilesystemError) -> TrashItem?? in
       let place = try await self.resolveRemovalPath(path, request)
       guard let parent = place.parentWithinHome, let name = place.nameWithinHome else {
@@ -71,8 +72,8 @@ package struct Removals: Sendable {
         edit.origin = request.origin
         try edit.requirePermission([.write, .execute], in: parent, place.access)
         guard let entry = try await edit.entry(name, in: parent) else { throw .notFound }
-        // Another file has this name now. Resolve the path again, because that file may have to go to the trash.
-        if keeping != .nothing, entry.fileID != found.state.fileID { throw .keyOutdated(entry.fileID) }
+        // Another file has this name now. Resolve the path again: it may have to go to the trash, or not be meant.
+        if keeping != .nothing || namesInode, entry.fileID != found.state.fileID { throw .keyOutdated(entry.fileID) }
         if entry.type == .credential || found.state.type == .credential {
           guard entry.fileID == found.state.fileID else { throw .keyOutdated(entry.fileID) }
           try await Self.requireRemovable(credential: entry.fileID, in: parent, place.access, expecting: kind, &edit)

@@ -181,9 +181,16 @@ extension OpenFiles {
     _ address: String, _ kind: LockKind?, _ range: Range<UInt64>, within patience: Duration,
     after former: LockHolder? = nil, for caller: CallerIdentity
   ) async throws(FilesystemError) -> Locked {
-    let file: FileID = try self.findOpenFile(address, for: caller).file.fileID
+    let inode: InodeState = try self.findOpenFile(address, for: caller).file.inode
+    // A waiter would get the lock of a dead holder, and keep that holder's file alive.
+    if kind == .exclusive, former == nil, range.overlaps(ClusterLocks.heldFileRange),
+      try await HeldFiles.isHeld(inode, in: self.parts.core),
+      try await self.findConflictingLock(against: .shared, range, of: address, for: caller)?.kind == .exclusive
+    {
+      throw .isHeld
+    }
     let timeout: Duration = min(patience, OpenFileLimits.lockWaitMax)
-    return try await self.lockWaiters.whileLocked(file, timeout: timeout, now: self.now) {
+    return try await self.lockWaiters.whileLocked(inode.fileID, timeout: timeout, now: self.now) {
       () async throws(FilesystemError) in
       // The caller may have gone while this waits, so the attempts do not extend the lease.
       let entry = try self.findOpenFile(address, for: caller, renewsLease: false)

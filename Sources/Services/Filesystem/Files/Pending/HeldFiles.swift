@@ -17,6 +17,12 @@ enum HeldFiles {
     try await edit.changeAttributes(of: file) { $0.isHeld = true }
   }
 
+  /// The flag never changes, so any record tells.
+  static func isHeld(_ file: InodeState, in core: Filesystem) async throws(FilesystemError) -> Bool {
+    if let record = file.lastCachedVersion?.record { return record.attributes.part.isHeld }
+    return try await core.newestRecord(file.fileID)?.attributes.part.isHeld == true
+  }
+
   /// Requires that a member of the cluster that stores a directory has its key.
   static func requireMemberWithKey(
     of directory: InodeState, at place: ResolvedPath, _ core: Filesystem
