@@ -135,8 +135,7 @@ extension Client {
   private func removeHeldFile(_ file: FileInfo, at path: TreePath) async {
     await Task {
       await OpenFile.withMaintenanceTimeout {
-        _ = try? await self.perform(
-          Blocktree_V1_RemoveRequest.with { ($0.path, $0.known.fileID) = (path.description, file.id.message) })
+        try? await self.at(PathAndFileID(path, .init(file.id))).remove(path.description)
       }
     }.value
   }

@@ -43,17 +43,21 @@ extension EverydayWork {
   }
 
   func heldFiles() async throws {
-    let path = self.path("held")
-    try await self.ann.withHeldFile(path, content: Array("here".utf8)) { _ in
-      let (info, text) = (try await self.bob.stat(path), try await self.text("held", as: self.bob))
+    try await self.ann.withHeldFile(self.path("held"), content: Array("here".utf8)) { _ in
+      let (info, text) = (try await self.bob.stat(self.path("held")), try await self.text("held", as: self.bob))
       #expect(info.isHeld && text == "here")
-      // The holder does not remove a changed file, so the cluster must.
-      try await self.ann.setAttributes(path, AttributeChanges(mode: 0o640))
+    }
+    #expect(try await self.trashItems("held").isEmpty)
+    let (directory, entry) = (self.path("holders"), self.path("holders/entry"))
+    try await self.ann.makeDirectory(directory)
+    try await self.ann.withHeldFile(entry, content: []) { _ in
+      // The holder may no longer remove its file, so the cluster must.
+      try await self.ann.setAttributes(directory, AttributeChanges(mode: 0o555))
+      await expectError("PERMISSION_DENIED") { try await self.ann.remove(entry) }
       // This only saves time: a file that the leader has never seen locked stays for ten seconds.
       try await Task.sleep(for: .milliseconds(1_100))
     }
-    try await eventually("the cluster removes the file") { try await !self.ann.exists(path) }
-    #expect(try await self.trashItems("held").isEmpty)
+    try await eventually("the cluster removes the file") { try await !self.ann.exists(entry) }
   }
 
   /// The kinds of events that a watch has reported for one file.
