@@ -3,7 +3,8 @@
 import Linearizability
 
 /// All files below a directory as one object. Its history is linearizable if the transactions are strictly
-/// serializable. No file ever has the same content twice, so a content stands for its token.
+/// serializable. No file ever has the same content twice, so a content stands for its token. No two files have the same
+/// name.
 struct SnapshotModel: Model {
   /// Contents by their paths.
   typealias Files = [String: String]
@@ -41,8 +42,12 @@ struct SnapshotModel: Model {
       isPossible = !results.contains(false)
       for (path, content) in writes { next[path] = content }
     case .append(let path, let text):
-      isPossible = state[path] != nil
-      next[path]? += text
+      if output == .refused { return state[path] == nil ? state : nil }
+      // As in Linux, a write reaches the file that it has found, even if the directory was renamed since.
+      let name: Substring? = path.split(separator: "/").last
+      let file: String? = state.keys.first { $0.split(separator: "/").last == name }
+      isPossible = file != nil
+      if let file { next[file]? += text }
     case .renameDirectory(let name, let newName):
       let paths: [String] = state.keys.filter { $0.hasPrefix("\(name)/") }
       isPossible = !paths.isEmpty

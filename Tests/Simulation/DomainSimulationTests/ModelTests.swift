@@ -63,6 +63,11 @@ struct ModelTests {
       #expect(self.permits(model, [(other, .done), (change, .refused)]))
       #expect(!self.permits(model, [(other, .done), (change, .done)]))
     }
+    let late: [(SnapshotModel.Input, SnapshotModel.Output)] = [
+      (.renameDirectory("x", to: "z"), .done), (.append("x/a", "4"), .done),
+    ]
+    #expect(self.permits(model, late + [(.read, .files(["z/a": "14", "b": "2"]))]))
+    #expect(!self.permits(model, late + [(.read, .files(["z/a": "1", "b": "2"]))]))
   }
 
   @Test("A link fails with either error if both apply")
