@@ -144,10 +144,10 @@ struct TransactionTests: TeamSuite {
   func quota() async throws {
     try await self.withFiles { files, owner, _ in
       let folder = try await owner.attributes("/p/d").fileID
-      let (group, node) = (owner.filesystem.group, owner.filesystem.identity)
-      try await group.quotas.setQuota(below: folder, path: path("/p/d"), limit: 1 << 30)
-      let used = try await group.quotas(covering: folder, owner: nil, for: node).first?.used
-      try await group.quotas.setQuota(below: folder, path: path("/p/d"), limit: #require(used))
+      let group = owner.filesystem.group
+      // Each of the four inodes below counts as one sector.
+      try await group.quotas.setQuota(below: folder, path: path("/p/d"), limit: 4 * 4_096)
+      while group.store.hasUncountedQuotas { try await group.quotas.countNextInodesForQuotas() }
       try await files.transact(T.write("a", "7") + T.write("b", "8"))
       #expect(try await owner.kept(in: "/p/d").isEmpty)
       #expect(await files.outcome(T.write("a", "0") + T.write("more")) == "NO_SPACE")
