@@ -836,7 +836,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
-        /// > the call. An error about one of `paths` has its index in the metadata "path".
+        /// > the call. An error about one of `paths` has its index in the metadata "path". Beside busy writers, call the node
+        /// > that they call: followers answer NOT_LEADER if the caller sends the metadata `blocktree-leader: only`.
         /// > 
         /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
         /// > CROSS_GENERATION as for Transact.
@@ -1120,7 +1121,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
         /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
-        /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+        /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED; WRONG_TYPE for a second exclusive lock on a held file.
         /// > 
         /// > For applications; changes state. Local endpoint: by handle.
         ///
@@ -1848,7 +1849,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
-        /// > the call. An error about one of `paths` has its index in the metadata "path".
+        /// > the call. An error about one of `paths` has its index in the metadata "path". Beside busy writers, call the node
+        /// > that they call: followers answer NOT_LEADER if the caller sends the metadata `blocktree-leader: only`.
         /// > 
         /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
         /// > CROSS_GENERATION as for Transact.
@@ -2132,7 +2134,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
         /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
-        /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+        /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED; WRONG_TYPE for a second exclusive lock on a held file.
         /// > 
         /// > For applications; changes state. Local endpoint: by handle.
         ///
@@ -2860,7 +2862,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
-        /// > the call. An error about one of `paths` has its index in the metadata "path".
+        /// > the call. An error about one of `paths` has its index in the metadata "path". Beside busy writers, call the node
+        /// > that they call: followers answer NOT_LEADER if the caller sends the metadata `blocktree-leader: only`.
         /// > 
         /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
         /// > CROSS_GENERATION as for Transact.
@@ -3146,7 +3149,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
         /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
-        /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+        /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED; WRONG_TYPE for a second exclusive lock on a held file.
         /// > 
         /// > For applications; changes state. Local endpoint: by handle.
         ///
@@ -5324,7 +5327,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
-        /// > the call. An error about one of `paths` has its index in the metadata "path".
+        /// > the call. An error about one of `paths` has its index in the metadata "path". Beside busy writers, call the node
+        /// > that they call: followers answer NOT_LEADER if the caller sends the metadata `blocktree-leader: only`.
         /// > 
         /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
         /// > CROSS_GENERATION as for Transact.
@@ -5663,7 +5667,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
         /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
-        /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+        /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED; WRONG_TYPE for a second exclusive lock on a held file.
         /// > 
         /// > For applications; changes state. Local endpoint: by handle.
         ///
@@ -6628,7 +6632,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
-        /// > the call. An error about one of `paths` has its index in the metadata "path".
+        /// > the call. An error about one of `paths` has its index in the metadata "path". Beside busy writers, call the node
+        /// > that they call: followers answer NOT_LEADER if the caller sends the metadata `blocktree-leader: only`.
         /// > 
         /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
         /// > CROSS_GENERATION as for Transact.
@@ -7084,7 +7089,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
         /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
-        /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+        /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED; WRONG_TYPE for a second exclusive lock on a held file.
         /// > 
         /// > For applications; changes state. Local endpoint: by handle.
         ///
@@ -8198,7 +8203,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
-    /// > the call. An error about one of `paths` has its index in the metadata "path".
+    /// > the call. An error about one of `paths` has its index in the metadata "path". Beside busy writers, call the node
+    /// > that they call: followers answer NOT_LEADER if the caller sends the metadata `blocktree-leader: only`.
     /// > 
     /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
     /// > CROSS_GENERATION as for Transact.
@@ -8599,7 +8605,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
     /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
     /// > 
-    /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+    /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED; WRONG_TYPE for a second exclusive lock on a held file.
     /// > 
     /// > For applications; changes state. Local endpoint: by handle.
     ///
@@ -9640,7 +9646,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
-    /// > the call. An error about one of `paths` has its index in the metadata "path".
+    /// > the call. An error about one of `paths` has its index in the metadata "path". Beside busy writers, call the node
+    /// > that they call: followers answer NOT_LEADER if the caller sends the metadata `blocktree-leader: only`.
     /// > 
     /// > Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
     /// > CROSS_GENERATION as for Transact.
@@ -10086,7 +10093,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
     /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
     /// > 
-    /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+    /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED; WRONG_TYPE for a second exclusive lock on a held file.
     /// > 
     /// > For applications; changes state. Local endpoint: by handle.
     ///

@@ -2159,7 +2159,7 @@ public nonisolated struct Blocktree_V1_ReadFilesResponse: Sendable {
   public var files: [Blocktree_V1_FileContent] = []
 
   /// The content token of the base directory at the same moment. A check of "." with it fails if a file directly in the
-  /// directory has since been added, removed, renamed or replaced. Empty if the caller only passes the directory.
+  /// directory has since been added, removed, renamed or replaced. Empty if it hides names from the caller.
   public var directoryToken: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

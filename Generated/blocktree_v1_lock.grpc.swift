@@ -87,7 +87,8 @@ extension Blocktree_V1_LockService {
         /// > The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
         /// > program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
         /// > 
-        /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
+        /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; WRONG_TYPE for an
+        /// > exclusive lock without `content` on a held file; those of OpenFile.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -135,7 +136,8 @@ extension Blocktree_V1_LockService {
         /// > The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
         /// > program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
         /// > 
-        /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
+        /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; WRONG_TYPE for an
+        /// > exclusive lock without `content` on a held file; those of OpenFile.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -181,7 +183,8 @@ extension Blocktree_V1_LockService {
         /// > The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
         /// > program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
         /// > 
-        /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
+        /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; WRONG_TYPE for an
+        /// > exclusive lock without `content` on a held file; those of OpenFile.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -286,7 +289,8 @@ extension Blocktree_V1_LockService {
         /// > The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
         /// > program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
         /// > 
-        /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
+        /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; WRONG_TYPE for an
+        /// > exclusive lock without `content` on a held file; those of OpenFile.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -347,7 +351,8 @@ extension Blocktree_V1_LockService {
         /// > The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
         /// > program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
         /// > 
-        /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
+        /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; WRONG_TYPE for an
+        /// > exclusive lock without `content` on a held file; those of OpenFile.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -400,7 +405,8 @@ extension Blocktree_V1_LockService.ClientProtocol {
     /// > The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
     /// > program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
     /// > 
-    /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
+    /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; WRONG_TYPE for an
+    /// > exclusive lock without `content` on a held file; those of OpenFile.
     /// > 
     /// > For applications; changes state. Local endpoint: routed.
     ///
@@ -447,7 +453,8 @@ extension Blocktree_V1_LockService.ClientProtocol {
     /// > The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
     /// > program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
     /// > 
-    /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
+    /// > Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; WRONG_TYPE for an
+    /// > exclusive lock without `content` on a held file; those of OpenFile.
     /// > 
     /// > For applications; changes state. Local endpoint: routed.
     ///

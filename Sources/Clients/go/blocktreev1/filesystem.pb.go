@@ -3245,7 +3245,7 @@ type ReadFilesResponse struct {
 	// The files, in the order of `paths`, or else sorted by name.
 	Files []*FileContent `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`
 	// The content token of the base directory at the same moment. A check of "." with it fails if a file directly in the
-	// directory has since been added, removed, renamed or replaced. Empty if the caller only passes the directory.
+	// directory has since been added, removed, renamed or replaced. Empty if it hides names from the caller.
 	DirectoryToken string `protobuf:"bytes,2,opt,name=directory_token,json=directoryToken,proto3" json:"directory_token,omitempty"`
 }
 

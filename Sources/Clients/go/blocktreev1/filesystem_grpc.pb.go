@@ -85,7 +85,8 @@ type FilesystemServiceClient interface {
 	// For applications; only reads. Local endpoint: routed.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error)
 	// Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
-	// the call. An error about one of `paths` has its index in the metadata "path".
+	// the call. An error about one of `paths` has its index in the metadata "path". Beside busy writers, call the node
+	// that they call: followers answer NOT_LEADER if the caller sends the metadata `blocktree-leader: only`.
 	//
 	// Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
 	// CROSS_GENERATION as for Transact.
@@ -193,7 +194,7 @@ type FilesystemServiceClient interface {
 	// Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
 	// reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
 	//
-	// Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+	// Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED; WRONG_TYPE for a second exclusive lock on a held file.
 	//
 	// For applications; changes state. Local endpoint: by handle.
 	LockFile(ctx context.Context, in *LockFileRequest, opts ...grpc.CallOption) (*LockFileResponse, error)
@@ -956,7 +957,8 @@ type FilesystemServiceServer interface {
 	// For applications; only reads. Local endpoint: routed.
 	Watch(*WatchRequest, FilesystemService_WatchServer) error
 	// Reads several small files as of one moment. Each file needs the permissions of Read, and one unreadable file fails
-	// the call. An error about one of `paths` has its index in the metadata "path".
+	// the call. An error about one of `paths` has its index in the metadata "path". Beside busy writers, call the node
+	// that they call: followers answer NOT_LEADER if the caller sends the metadata `blocktree-leader: only`.
 	//
 	// Errors: TOO_LARGE for more than 1,000 files or 2 MiB; WRONG_TYPE for a symbolic link or credential file;
 	// CROSS_GENERATION as for Transact.
@@ -1064,7 +1066,7 @@ type FilesystemServiceServer interface {
 	// Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
 	// reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
 	//
-	// Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+	// Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED; WRONG_TYPE for a second exclusive lock on a held file.
 	//
 	// For applications; changes state. Local endpoint: by handle.
 	LockFile(context.Context, *LockFileRequest) (*LockFileResponse, error)

@@ -31,7 +31,8 @@ type LockServiceClient interface {
 	// The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
 	// program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
 	//
-	// Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
+	// Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; WRONG_TYPE for an
+	// exclusive lock without `content` on a held file; those of OpenFile.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	HoldLock(ctx context.Context, in *HoldLockRequest, opts ...grpc.CallOption) (LockService_HoldLockClient, error)
@@ -95,7 +96,8 @@ type LockServiceServer interface {
 	// The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
 	// program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
 	//
-	// Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
+	// Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; WRONG_TYPE for an
+	// exclusive lock without `content` on a held file; those of OpenFile.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	HoldLock(*HoldLockRequest, LockService_HoldLockServer) error
