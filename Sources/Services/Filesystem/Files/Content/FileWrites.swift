@@ -71,8 +71,10 @@ package struct FileWrites: Sendable {
       let emptying: Emptying? = change.keepsContent(request) ? try await Emptying(at: place, self.trash, request) : nil
       let outcome: Outcome = try await self.changeContent(state, change, emptying, place.access, request) {
         record throws(FilesystemError) in
-        // The file may have lost its name while this change has waited.
-        guard record.links.part.version == known.record.links.part.version else { throw .keyOutdated(record.fileID) }
+        // The file may have lost its name meanwhile. `Emptying` checks that itself, and can change the links part.
+        guard emptying != nil || record.links.part.version == known.record.links.part.version else {
+          throw .keyOutdated(record.fileID)
+        }
         try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
       }
       guard let info = outcome.info else { return nil }
