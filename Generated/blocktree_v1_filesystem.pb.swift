@@ -2304,15 +2304,6 @@ public nonisolated struct Blocktree_V1_Step: Sendable {
   /// The change.
   public var change: Blocktree_V1_Step.OneOf_Change? = nil
 
-  /// Creates or replaces the file with this content. A replaced file keeps its permissions.
-  public var write: Data {
-    get {
-      if case .write(let v)? = change {return v}
-      return Data()
-    }
-    set {change = .write(newValue)}
-  }
-
   /// Removes a file, symbolic link or empty directory. Must be true.
   public var remove: Bool {
     get {
@@ -2320,6 +2311,15 @@ public nonisolated struct Blocktree_V1_Step: Sendable {
       return false
     }
     set {change = .remove(newValue)}
+  }
+
+  /// Creates or replaces the file with this content. A replaced file keeps its permissions.
+  public var write: Data {
+    get {
+      if case .write(let v)? = change {return v}
+      return Data()
+    }
+    set {change = .write(newValue)}
   }
 
   /// Renames a file to this path below the base directory, and replaces a file there. Both directories must have the
@@ -2355,10 +2355,10 @@ public nonisolated struct Blocktree_V1_Step: Sendable {
 
   /// The change.
   public nonisolated enum OneOf_Change: Equatable, Sendable {
-    /// Creates or replaces the file with this content. A replaced file keeps its permissions.
-    case write(Data)
     /// Removes a file, symbolic link or empty directory. Must be true.
     case remove(Bool)
+    /// Creates or replaces the file with this content. A replaced file keeps its permissions.
+    case write(Data)
     /// Renames a file to this path below the base directory, and replaces a file there. Both directories must have the
     /// same share and trash rule.
     case renameTo(String)
