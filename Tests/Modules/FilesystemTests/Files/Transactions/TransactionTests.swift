@@ -150,7 +150,7 @@ struct TransactionTests: TeamSuite {
       while group.store.hasUncountedQuotas { try await group.quotas.countNextInodesForQuotas() }
       try await files.transact(T.write("a", "7") + T.write("b", "8"))
       #expect(try await owner.kept(in: "/p/d").isEmpty)
-      #expect(await files.outcome(T.write("a", "0") + T.write("more")) == "NO_SPACE")
+      #expect(await files.outcome(T.write("a", "0") + T.write("more")) == "LIMIT_REACHED")
       #expect(try await files.read() == ["a": "7", "b": "8"])
     }
   }
