@@ -211,7 +211,7 @@ def continues_a_watch_that_a_busy_process_has_ended(_):
             def call(self, path, send, patience):
                 return send(Connection(channel, "/process"), "/target", None, patience.left)
 
-        reports = watch(LinkRouter(), 30, "/link", recursive=False, position=b"")
+        reports = watch(LinkRouter(), 30, "/link", fs.WatchRequest())
         found = [next(reports) for _ in range(3)]
         reports.close()
     server.stop(None)
