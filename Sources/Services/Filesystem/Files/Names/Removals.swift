@@ -72,7 +72,8 @@ package struct Removals: Sendable {
         edit.origin = request.origin
         try edit.requirePermission([.write, .execute], in: parent, place.access)
         guard let entry = try await edit.entry(name, in: parent) else { throw .notFound }
-        // Another file has this name now. Resolve the path again: it may have to go to the trash, or not be meant.
+        // Another file has this name now, so resolve the path again. That file may belong in the trash, and a request
+        // that names an inode must not remove it.
         if keeping != .nothing || namesInode, entry.fileID != found.state.fileID { throw .keyOutdated(entry.fileID) }
         if entry.type == .credential || found.state.type == .credential {
           guard entry.fileID == found.state.fileID else { throw .keyOutdated(entry.fileID) }
