@@ -969,6 +969,16 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
     set {_uniqueStorage()._isHeld = newValue}
   }
 
+  /// Whether the file has extended attributes, so that a client need not ask for none. Absent if that is unknown.
+  public var hasExtendedAttributes_p: Bool {
+    get {_storage._hasExtendedAttributes_p ?? false}
+    set {_uniqueStorage()._hasExtendedAttributes_p = newValue}
+  }
+  /// Returns true if `hasExtendedAttributes_p` has been explicitly set.
+  public var hasHasExtendedAttributes_p: Bool {_storage._hasExtendedAttributes_p != nil}
+  /// Clears the value of `hasExtendedAttributes_p`. Subsequent reads from it will return its default value.
+  public mutating func clearHasExtendedAttributes_p() {_uniqueStorage()._hasExtendedAttributes_p = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -5614,7 +5624,7 @@ nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FileInfo"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0\u{1}share\0\u{3}share_permission\0\u{3}content_token\0\u{3}is_held\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0\u{1}share\0\u{3}share_permission\0\u{3}content_token\0\u{3}is_held\0\u{3}has_extended_attributes\0")
 
   fileprivate class _StorageClass {
     var _type: Blocktree_V1_FileType = .unspecified
@@ -5646,6 +5656,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
     var _share: Blocktree_V1_Share? = nil
     var _sharePermission: UInt32? = nil
     var _isHeld: Bool = false
+    var _hasExtendedAttributes_p: Bool? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5685,6 +5696,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       _share = source._share
       _sharePermission = source._sharePermission
       _isHeld = source._isHeld
+      _hasExtendedAttributes_p = source._hasExtendedAttributes_p
     }
   }
 
@@ -5732,6 +5744,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         case 27: try { try decoder.decodeSingularUInt32Field(value: &_storage._sharePermission) }()
         case 28: try { try decoder.decodeSingularStringField(value: &_storage._contentToken) }()
         case 29: try { try decoder.decodeSingularBoolField(value: &_storage._isHeld) }()
+        case 30: try { try decoder.decodeSingularBoolField(value: &_storage._hasExtendedAttributes_p) }()
         default: break
         }
       }
@@ -5831,6 +5844,9 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       if _storage._isHeld != false {
         try visitor.visitSingularBoolField(value: _storage._isHeld, fieldNumber: 29)
       }
+      try { if let v = _storage._hasExtendedAttributes_p {
+        try visitor.visitSingularBoolField(value: v, fieldNumber: 30)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5869,6 +5885,7 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         if _storage._share != rhs_storage._share {return false}
         if _storage._sharePermission != rhs_storage._sharePermission {return false}
         if _storage._isHeld != rhs_storage._isHeld {return false}
+        if _storage._hasExtendedAttributes_p != rhs_storage._hasExtendedAttributes_p {return false}
         return true
       }
       if !storagesAreEqual {return false}
