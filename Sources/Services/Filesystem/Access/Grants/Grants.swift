@@ -31,7 +31,7 @@ package struct Grants: Sendable {
     }
     return try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
       guard
-        let (place, state, known, _) = try await self.core.attemptFileLookup(
+        let (place, state, known, _) = try await self.core.attemptLookupForChange(
           path, for: request.caller, follow: true, needsMember: true)
       else { return nil }
       try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
@@ -51,7 +51,10 @@ package struct Grants: Sendable {
         readcap = try self.core.makeReadcap(key, of: state.fileID, to: recipient.key, at: recipient.path)
       }
       var edit = Edit(self.core, caller: request.caller)
-      guard try await edit.originalRecord(state.fileID) != nil else { return nil }
+      // The file may have been replaced meanwhile.
+      guard try await edit.originalRecord(state.fileID)?.links.part.version == known.record.links.part.version else {
+        return nil
+      }
       try await edit.complete(request.identifiedOperation, about: state.fileID)
       try await Self.replaceAccessEntry(of: state.fileID, for: subject, permission, &edit)
       if let readcap { try await ReadcapChanges.add(readcap, to: state.fileID, &edit) }
@@ -88,7 +91,7 @@ package struct Grants: Sendable {
     return try await self.core.retryingPathLookup {
       () throws(FilesystemError) -> (info: FileInfo, task: TaskProgress?)? in
       guard
-        let (place, state, known, _) = try await self.core.attemptFileLookup(
+        let (place, state, known, _) = try await self.core.attemptLookupForChange(
           path, for: request.caller, follow: true, needsMember: true)
       else { return nil }
       try await self.requireMayRevoke(for: known.record, at: place, request.caller)

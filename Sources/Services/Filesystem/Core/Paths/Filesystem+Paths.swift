@@ -504,12 +504,13 @@ extension Filesystem {
   /// One attempt to find a file that will be changed in place. The returned record is from a time when the file had
   /// this name, so the change must depend on its links part. Otherwise it could reach a replaced file in the trash.
   func attemptLookupForChange(
-    _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool,
+    _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, needsMember: Bool = false,
     rotating keys: PathKeysToRotate = .none
   ) async throws(FilesystemError) -> ResolvedFile? {
-    guard let file = try await self.attemptFileLookup(path, for: caller, follow: follow, rotating: keys) else {
-      return nil
-    }
+    guard
+      let file = try await self.attemptFileLookup(
+        path, for: caller, follow: follow, needsMember: needsMember, rotating: keys)
+    else { return nil }
     // The lookup reads the name before the record. A file with its first links part was not renamed in between. The
     // names in a site's top directory are not read again, because that would depend on the parent cluster.
     guard file.state.type == .file, file.known.record.links.part.version > 1, let parent = file.place.parentWithinHome,

@@ -71,6 +71,33 @@ struct TransactionTests: TeamSuite {
     }
   }
 
+  @Test("A grant or a revocation reaches the file that has the name, and a removal by id spares it")
+  func racesWithReplacement() async throws {
+    try await self.withFiles { files, owner, _ in
+      let (filesystem, request) = (owner.filesystem, owner.request)
+      let guest = AccessEntry.Subject.principal(path("/guest"))
+      for round in 0..<90 {
+        let (name, file) = ("f\(round)", path("/p/d/f\(round)"))
+        try await files.transact(T.write(name, "old"))
+        let old = try await filesystem.stat(file, follow: false, for: request.caller).fileID
+        if round % 3 == 1 { _ = try await filesystem.grantPermission(file, to: guest, .read, withKey: false, request) }
+        let other = Task {
+          try await Task.sleep(for: .microseconds(round * 60))
+          switch round % 3 {
+          case 0: _ = try await filesystem.grantPermission(file, to: guest, .read, withKey: false, request)
+          case 1: _ = try await filesystem.revoke(file, from: guest, request)
+          default: _ = try? await filesystem.remove(FileReference(file, .init(old)), expecting: .any, request)
+          }
+        }
+        try await files.transact(T.write(name, "new"))
+        try await other.value
+        #expect(try await files.read(name) == [name: "new"])
+        let subjects = try await owner.attributes("/p/d/\(name)").rules.entries.map(\.subject)
+        #expect(subjects.contains(guest) == (round % 3 == 0))
+      }
+    }
+  }
+
   @Test("A failed check or step is named, and nothing changes")
   func refusals() async throws {
     try await self.withFiles { files, owner, _ in
