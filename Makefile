@@ -20,7 +20,7 @@ PACKAGE_PACKAGES := dpkg-dev git python3 xz-utils
 PACKAGE_TEST_PACKAGES := debootstrap gcc libc6-dev systemd-container
 IMAGE_TEST_PACKAGES := curl debootstrap iproute2 iptables netavark podman python3-dotenv python3-yaml runc
 BENCH_PACKAGES := curl golang-go golang-google-grpc-dev openssl
-CLUSTER_BENCH_PACKAGES := $(GO_PACKAGES) golang-etcd-server-dev openssl python3 python3-venv
+CLUSTER_BENCH_PACKAGES := $(GO_PACKAGES) openssl
 # sshd is only unpacked, so the library that it needs, libwrap0, is listed here.
 EVERYDAY_BENCH_PACKAGES := fuse3 iproute2 libwrap0 linux-perf openssh-client protobuf-compiler python3 python3-venv rclone sshfs
 EFFICIENCY_BENCH_PACKAGES := gcc golang-go golang-google-grpc-dev iproute2 openssl protobuf-compiler python3 python3-venv
