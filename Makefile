@@ -251,7 +251,7 @@ test-image: ## Builds an image from the programs of `make release` on a fresh De
 bench: bench-everyday bench-calls ## Measures everyday work, then single calls.
 
 .PHONY: bench-everyday
-bench-everyday: ## Builds for release, and measures everyday work and home lines beside Garage, sshfs and FORMER='NAME=DIR ...'.
+bench-everyday: ## Builds for release, and measures everyday work and home lines beside Garage, sshfs, rclone and FORMER='NAME=DIR ...'.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(EVERYDAY_BENCH_PACKAGES)
 	@scripts/install-python
 	@scripts/install-program openssh-server sshd

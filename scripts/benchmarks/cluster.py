@@ -108,6 +108,9 @@ class Cluster:
     def status(self) -> Any:
         return json.loads(self.btrpc("cluster", "status", "--json"))
 
+    def commit_index(self) -> int:
+        return int(self.status()["commitIndex"])
+
     def leader(self) -> Member:
         return {member.name: member for member in self.members}[self.status()["leader"]]
 

@@ -28,12 +28,13 @@ class Costs:
 
     def entries(self) -> None:
         tree = make_tree(self.cluster.top / "tree", self.files)
-        before = self._log_index()
+        before = self.cluster.commit_index()
         self.cluster.btrpc("put", "-r", tree, "/tree")
-        between = self._log_index()
+        between = self.cluster.commit_index()
         self.column.add(f"put -r of {self.files:,} files: log entries", between - before)
         count, _ = unpack(lambda: mounted(self.cluster, defers=True), self.files, self.duration)
-        self.column.add("tar x, deferring mount: log entries for each file", (self._log_index() - between) / count)
+        entries: int = self.cluster.commit_index() - between
+        self.column.add("tar x, deferring mount: log entries for each file", entries / count)
 
     def syncs(self) -> None:
         command: list[Argument] = [*self.cluster.command, "put", self.large, "/synced"]
@@ -69,6 +70,3 @@ class Costs:
             list(pool.map(lambda index: self.cluster.btrpc("put", self.large, f"/upload{index}"), range(UPLOADS)))
         peak = max(member.peak_mib() for member in self.cluster.members)
         self.column.add(f"memory of a member in {UPLOADS} uploads, MiB", peak)
-
-    def _log_index(self) -> int:
-        return int(self.cluster.status()["commitIndex"])

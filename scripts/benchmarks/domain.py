@@ -44,9 +44,6 @@ class Domain(Cluster):
 
         wait_until("the tasks have ended", are_over, JOB_TIMEOUT)
 
-    def commit_index(self) -> int:
-        return int(self.status()["commitIndex"])
-
     @staticmethod
     def _start(member: Member) -> None:
         member.start(BLOCKTREE_METRICS_LISTEN=str(member.metrics_port))

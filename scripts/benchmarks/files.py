@@ -11,6 +11,10 @@ from .programs import run
 MIB: int = 1 << 20
 SMALL_BYTES: int = 4096
 FILES_PER_FOLDER: int = 100
+# Of each 50 files in a mixed tree, most are small, and one has half of the bytes.
+MIXED_SIZES: list[int] = [100, 700, 2000, 5000, 9000, 20_000, 60_000] * 7 + [700_000]
+MIXED_FILES_PER_FOLDER: int = 10
+SUBFOLDERS: int = 3
 
 
 def make_tree(top: Path, count: int, size: int = SMALL_BYTES, per_folder: int = FILES_PER_FOLDER) -> Path:
@@ -18,6 +22,17 @@ def make_tree(top: Path, count: int, size: int = SMALL_BYTES, per_folder: int = 
         folder = top / str(index // per_folder)
         folder.mkdir(parents=True, exist_ok=True)
         (folder / str(index)).write_bytes(os.urandom(size))
+    return top
+
+
+def make_mixed_tree(top: Path, count: int) -> Path:
+    """Files of `MIXED_SIZES`, in small nested folders."""
+    folders: list[Path] = [top]
+    for index in range(count):
+        if index // MIXED_FILES_PER_FOLDER == len(folders):
+            folders.append(folders[(len(folders) - 1) // SUBFOLDERS] / f"folder{len(folders)}")
+        folders[-1].mkdir(exist_ok=True)
+        (folders[-1] / str(index)).write_bytes(os.urandom(MIXED_SIZES[index % len(MIXED_SIZES)]))
     return top
 
 

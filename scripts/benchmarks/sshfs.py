@@ -47,7 +47,8 @@ def _mounted(folder: Path, network: Network) -> Iterator[Path]:
 
 
 @contextmanager
-def sshfs(top: Path, network: Network) -> Iterator[System]:
+def sshfs_mounts(top: Path, network: Network) -> Iterator[tuple[Path, Path]]:
+    """Yields two mounts of one folder. Reads use the second, so that they find nothing in the writer's caches."""
     for key in ("host", "client"):
         run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", top / key)
     (top / "sshd_config").write_text(SERVER.format(top=top, network=network))
@@ -58,13 +59,18 @@ def sshfs(top: Path, network: Network) -> Iterator[System]:
     sshd = ["unshare", "--user", "--map-user=nobody", shutil.which("sshd") or "sshd"]
     with background(*sshd, "-D", "-e", "-f", top / "sshd_config", log=top / "log"):
         wait_until("sshd listens", lambda: "Server listening" in (top / "log").read_text(), timeout=20)
-        # Reads use a second mount, so that they find nothing in the writer's caches.
         with _mounted(top / "writer", network) as writer, _mounted(top / "reader", network) as reader:
-            yield System(
-                put_tree=lambda tree: run("cp", "-r", tree, writer / "tree"),
-                get_tree=lambda copy: run("cp", "-r", reader / "tree", copy),
-                remove_tree=lambda: run("rm", "-r", writer / "tree"),
-                put_large=lambda file: run("dd", f"if={file}", f"of={writer}/large", "bs=1M", "conv=fsync"),
-                read_large=lambda: run("cat", reader / "large", discard=True),
-                mounts={"deferring": lambda: nullcontext(writer / "unpacked")},
-            )
+            yield writer, reader
+
+
+@contextmanager
+def sshfs(top: Path, network: Network) -> Iterator[System]:
+    with sshfs_mounts(top, network) as (writer, reader):
+        yield System(
+            put_tree=lambda tree: run("cp", "-r", tree, writer / "tree"),
+            get_tree=lambda copy: run("cp", "-r", reader / "tree", copy),
+            remove_tree=lambda: run("rm", "-r", writer / "tree"),
+            put_large=lambda file: run("dd", f"if={file}", f"of={writer}/large", "bs=1M", "conv=fsync"),
+            read_large=lambda: run("cat", reader / "large", discard=True),
+            mounts={"deferring": lambda: nullcontext(writer / "unpacked")},
+        )

@@ -26,13 +26,14 @@ def common_options(description: str | None, parts: Sequence[str]) -> argparse.Ar
     return parser
 
 
-def add_former_option(parser: argparse.ArgumentParser) -> None:
-    def release(text: str) -> tuple[str, Path]:
-        name, _, folder = text.rpartition("=")
-        return name or folder, Path(folder)
+def named_path(text: str) -> tuple[str, Path]:
+    name, _, path = text.rpartition("=")
+    return name or path, Path(path)
 
+
+def add_former_option(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--former", nargs="*", type=release, default=[], metavar="[NAME=]DIR", help="programs of former releases"
+        "--former", nargs="*", type=named_path, default=[], metavar="[NAME=]DIR", help="programs of former releases"
     )
 
 
