@@ -523,9 +523,14 @@ package final class Filesystem: Sendable {
     async throws(FilesystemError) -> InodeRecord?
   {
     guard let record = try await self.commit(&edit)?[state.fileID] else { return nil }
+    self.remember(record, of: state, tree: &tree, entries: entries)
+    return record
+  }
+
+  /// Caches the version of an inode's content that this process has committed.
+  func remember(_ record: InodeRecord, of state: InodeState, tree: inout IntegrityTree, entries: DirectoryEntries?) {
     if tree.loadedNodeCount > 64 { tree.forgetUnchangedNodes() }
     self.inodes.remember(InodeState.VerifiedVersion(record: record, tree: tree, directory: entries), of: state)
-    return record
   }
 
   /// Commits prepared changes of one generation. Returns nil if this changed nothing, because another change

@@ -117,6 +117,8 @@ struct RekeyRun {
   private var unreachableError: FilesystemError?
   /// The cluster of each such error; nil for one that has answered, but could not serve.
   private var outages: Set<Generation?> = []
+  /// The small files and directories that wait for a common commit.
+  private var batch: ResealBatch = ResealBatch()
 
   init(keys: KeyRotation, progress: TaskProgress) {
     self.keys = keys
@@ -154,6 +156,11 @@ struct RekeyRun {
   func throwIfUnreachable() throws(FilesystemError) { if let unreachableError { throw unreachableError } }
 
   private mutating func note(_ error: FilesystemError, of file: FileID) throws(FilesystemError) {
+    if Self.isCausedByConcurrentChange(error) {
+      // The file got another key or was removed. The next round visits it again.
+      self.skippedNoChangingFile = false
+      return
+    }
     if Task.isCancelled { throw .taskStopped }
     switch error {
     // The task was stopped. End this run.
@@ -223,12 +230,7 @@ struct RekeyRun {
       try await self.keys.rememberServingCluster(of: state)
       try await visit(&self, state)
     } catch {
-      // The file got another key or was removed. The next round visits it again.
-      if Self.isCausedByConcurrentChange(error) {
-        self.skippedNoChangingFile = false
-      } else {
-        try self.note(error, of: file)
-      }
+      try self.note(error, of: file)
     }
     guard state.type == .directory, depth < Self.depthMax else { return }
     // `visit` may have replaced the key.
@@ -238,11 +240,7 @@ struct RekeyRun {
       guard let found = depth == 0 || epoch != state.key?.epoch ? try await self.locate(file) : state else { return }
       present = found
     } catch {
-      if Self.isCausedByConcurrentChange(error) {
-        self.skippedNoChangingFile = false
-      } else {
-        try self.note(error, of: file)
-      }
+      try self.note(error, of: file)
       return
     }
     var scan = DirectoryScan(present)
@@ -255,11 +253,7 @@ struct RekeyRun {
             try await EntryCopies(core: self.filesystem).repairKey(of: entry.fileID, unless: child.key)
           }
         } catch {
-          if Self.isCausedByConcurrentChange(error) {
-            self.skippedNoChangingFile = false
-          } else {
-            try self.note(error, of: entry.fileID)
-          }
+          try self.note(error, of: entry.fileID)
           continue
         }
         // Skip a cut-off directory that this process cannot open. The keys above do not open it either, and a site
@@ -273,11 +267,7 @@ struct RekeyRun {
   /// The next entries of a directory; nil at the end, when it was removed, and after an error, which is recorded.
   private mutating func nextEntries(of scan: inout DirectoryScan) async throws(FilesystemError) -> [DirectoryEntry]? {
     do throws(FilesystemError) { return try await self.filesystem.nextPage(of: &scan)?.entries } catch {
-      if Self.isCausedByConcurrentChange(error) {
-        self.skippedNoChangingFile = false
-      } else {
-        try self.note(error, of: scan.directory.fileID)
-      }
+      try self.note(error, of: scan.directory.fileID)
       return nil
     }
   }
@@ -346,11 +336,7 @@ struct RekeyRun {
     } catch {
       // A restored site lacks the files of later names, so their keys open nothing.
       if error == .dataLoss(entry.fileID, .missing), entry.fileID.generation != directory.fileID.generation { return }
-      if Self.isCausedByConcurrentChange(error) {
-        self.skippedNoChangingFile = false
-      } else {
-        try self.note(error, of: entry.fileID)
-      }
+      try self.note(error, of: entry.fileID)
     }
   }
 
@@ -406,6 +392,7 @@ struct RekeyRun {
   /// Seals all sectors below an inode with the newest keys, unless all key changes were keys-only.
   mutating func resealTree(at file: FileID) async throws(FilesystemError) {
     try await self.visitTree(from: file) { run, state throws(FilesystemError) in try await run.reseal(state) }
+    try await self.resealBatch()
   }
 
   private mutating func reseal(_ state: InodeState) async throws(FilesystemError) {
@@ -415,14 +402,40 @@ struct RekeyRun {
     let keepsData: Bool = self.keysOnly || content.earlierKeys.count <= content.keysOnlyRotations
     // A record has room for a limited number of former keys, and the next key change must not fail.
     let keptKeysMax = keepsData ? RecordLimits.earlierKeysMax / 2 : 0
-    if content.earlierKeys.count > keptKeysMax { try await self.resealSectors(of: state) }
+    if content.earlierKeys.count > keptKeysMax {
+      let byteCountMax: Int = try await self.commitByteCountMax(for: state.fileID)
+      if byteCount <= byteCountMax {
+        let item: ResealBatch.Item = ResealBatch.Item(state: state, byteCount: Int(byteCount))
+        if !self.batch.hasRoom(for: item, byteCountMax: byteCountMax) { try await self.resealBatch() }
+        return self.batch.items.append(item)
+      }
+      try await self.resealSectors(of: state)
+    }
     self.progress.addCompleted(inodes: 1, bytes: byteCount)
+  }
+
+  private mutating func resealBatch() async throws(FilesystemError) {
+    let items: [ResealBatch.Item] = exchange(&self.batch.items, with: [])
+    try await self.progress.throttle(bytes: await self.keys.attemptReseal(of: items))
+    for item in items {
+      do throws(FilesystemError) {
+        // This commits only what the common commit has left, and finds each file's own error.
+        try await self.resealSectors(of: item.state)
+        self.progress.addCompleted(inodes: 1, bytes: UInt64(item.byteCount))
+      } catch {
+        try self.note(error, of: item.state.fileID)
+      }
+    }
+  }
+
+  private func commitByteCountMax(for file: FileID) async throws(FilesystemError) -> Int {
+    min(Self.pieceByteCount, try await self.filesystem.windowByteCount(for: file))
   }
 
   private func resealSectors(of state: InodeState) async throws(FilesystemError) {
     var index: UInt64 = 0
     while true {
-      let byteCountMax: Int = min(Self.pieceByteCount, try await self.filesystem.windowByteCount(for: state.fileID))
+      let byteCountMax: Int = try await self.commitByteCountMax(for: state.fileID)
       switch try await self.keys.resealPiece(of: state, from: index, byteCountMax: byteCountMax) {
       case .nothing(let next): index = next
       case .piece(let next, let byteCount):
@@ -436,101 +449,6 @@ struct RekeyRun {
 }
 
 extension KeyRotation {
-  enum ResealResult: Sendable {
-    /// No sector before `next` uses a former key.
-    case nothing(next: UInt64)
-    /// This many bytes were sealed again.
-    case piece(next: UInt64, byteCount: Int)
-    /// No sector uses a former key any more.
-    case end
-  }
-
-  /// Number of sectors to check for former keys in one step.
-  private static let sectorsPerResealScan: UInt64 = 4_096
-
-  /// Seals the next sectors that use a former key with the newest one, in one commit. Changes nothing else.
-  func resealPiece(
-    of state: InodeState, from index: UInt64, byteCountMax: Int
-  ) async throws(FilesystemError) -> ResealResult {
-    try await state.changes.runExclusively { () async throws(FilesystemError) in
-      try await Retry.onConflict { () throws(FilesystemError) -> ResealResult? in
-        try await self.attemptReseal(of: state, from: index, byteCountMax: byteCountMax)
-      }
-    }
-  }
-
-  /// Nil after a conflict.
-  private func attemptReseal(
-    of state: InodeState, from index: UInt64, byteCountMax: Int
-  ) async throws(FilesystemError) -> ResealResult? {
-    guard let known = try await self.core.newestVersion(state), let key = state.key else { return .end }
-    let content = known.record.content.part
-    guard key.epoch == content.keyEpoch else { throw .keyOutdated(state.fileID) }
-    if content.earlierKeys.isEmpty { return .end }
-    let version = known.record.version
-    var change = FileContentIO.ChangedContent(content: content, tree: known.tree)
-    // The file may have been truncated.
-    let indexes = index..<max(index, min(index + Self.sectorsPerResealScan, content.sectorCount))
-    var done: ResealResult
-    if indexes.isEmpty {
-      // All sectors were examined, and newer ones use the newest key. Drop the former keys.
-      change.content.earlierKeys = []
-      done = .end
-    } else {
-      try await self.core.content.loadTreeNodes(&change.tree, for: indexes, of: state.fileID, version: version)
-      guard let run = try Self.firstRangeWithFormerKey(in: indexes, of: change, byteCountMax: byteCountMax) else {
-        // Skip a large hole at once: a sparse file can have billions of sectors.
-        let end = try await self.core.content.endOfHole(
-          at: indexes.upperBound - 1, of: content, tree: &change.tree, version: version)
-        return .nothing(next: end ?? indexes.upperBound)
-      }
-      // Drop the former keys in the same commit if these are the last sectors that need them.
-      let rest: Range<UInt64> = run.upperBound..<indexes.upperBound
-      let following: Range<UInt64>? = try Self.firstRangeWithFormerKey(in: rest, of: change, byteCountMax: byteCountMax)
-      let isLast: Bool = following == nil && indexes.upperBound == content.sectorCount
-      let size = UInt64(content.sectorSize)
-      let bytes = run.lowerBound * size..<min(run.upperBound * size, content.size)
-      let plain = try await self.core.content.read(
-        bytes, of: change.content, tree: &change.tree, key: key, version: version)
-      try await self.core.content.write(plain[...], at: bytes.lowerBound, to: &change, key: key, version: version)
-      change.finishTree()
-      if isLast { change.content.earlierKeys = [] }
-      done = .piece(next: run.upperBound, byteCount: plain.count)
-    }
-    var edit = Edit(self.core, caller: .principal(self.core.identity.path))
-    var draft = Edit.RecordDraft(known.record)
-    var new = change.content
-    new.version = draft.version
-    new.markAsResealed(from: content)
-    new.modified = FileInfo(known.record).modified
-    new.actingFor = nil
-    draft.content = new
-    draft.blocks = change.blocks
-    edit.put(draft)
-    return try await self.core.commit(&edit, of: state, tree: &change.tree, entries: known.directory).map { _ in done }
-  }
-
-  /// The first run of adjacent sectors that use a former key.
-  private static func firstRangeWithFormerKey(
-    in indexes: Range<UInt64>, of change: FileContentIO.ChangedContent, byteCountMax: Int
-  ) throws(FilesystemError) -> Range<UInt64>? {
-    var start: UInt64?
-    do {
-      for index in indexes {
-        let leaf = try change.tree.leaf(at: index)
-        let isFormer = !leaf.isHole && leaf.epoch != change.content.keyEpoch
-        if let first = start {
-          if !isFormer || Int(index - first) * change.content.sectorSize >= byteCountMax { return first..<index }
-        } else if isFormer {
-          start = index
-        }
-      }
-    } catch {
-      throw FilesystemError(error, file: change.content.fileID, sectorSize: change.content.sectorSize)
-    }
-    return start.map { $0..<indexes.upperBound }
-  }
-
   /// Remembers which cluster serves a directory, so that this process can reach the files in it. Does nothing if the
   /// directory has no cluster of its own.
   func rememberServingCluster(of state: InodeState) async throws(FilesystemError) {

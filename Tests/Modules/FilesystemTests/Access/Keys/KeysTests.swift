@@ -359,17 +359,71 @@ struct RevocationTests {
     }
   }
 
-  @Test("Resealing a small file takes one commit")
+  @Test("Small files and directories share the commits that reseal them")
   func commitsForSmallFiles() async throws {
-    try await withBob { _, filesystem, _ in
-      try await filesystem.makeDirectory("/d")
-      for number in 0..<50 { try await filesystem.put("/d/\(number)", [UInt8](repeating: 7, count: 5_000)) }
+    try await withBob { domain, filesystem, _ in
+      let directories = ["/d"] + (0..<9).map { "/d/\($0)" }
+      let files = directories.flatMap { directory in (0..<8).map { "\(directory)/f\($0)" } }
+      func content(_ file: String) -> [UInt8] { Array(repeatElement(file.utf8, count: 800).joined()) }
+      for directory in directories { try await filesystem.makeDirectory(directory) }
+      for file in files { try await filesystem.put(file, content(file)) }
+      _ = try await filesystem.makeLink(path("/d/f0"), as: path("/d/second"), filesystem.asOwner)
       try await filesystem.grantKey("/d")
+      let task = try await filesystem.revokeKey("/d")
       let before = filesystem.group.status().appliedIndex
-      #expect(try await filesystem.run(try await filesystem.revokeKey("/d")) == "")
-      #expect(filesystem.group.status().appliedIndex - before <= 60)
-      #expect(try await !filesystem.isAnythingFormer("/d/7"))
-      #expect(try await filesystem.get("/d/7") == [UInt8](repeating: 7, count: 5_000))
+      #expect(try await filesystem.run(task) == "")
+      // Each directory needs one commit for the new keys in it.
+      #expect(filesystem.group.status().appliedIndex - before <= directories.count + 15)
+      #expect(task?.figures.inodesDone == UInt64(directories.count + files.count + 1))
+      #expect(try await !filesystem.isAnythingFormer("/d"))
+      for reader in [filesystem, try await domain.filesystem(filesystem.group)] {
+        for file in files { #expect(try await reader.get(file) == content(file)) }
+      }
+    }
+  }
+
+  @Test("A write at any moment of a rekey is kept")
+  func writeDuringRekey() async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let (root, writer) = (site.rootFilesystem, try await site.anotherRootFilesystem())
+      var content = [UInt8](repeating: 7, count: 9_000)
+      try await root.makeDirectory("/site/d")
+      for name in ["a", "b"] { try await root.put("/site/d/\(name)", content) }
+      for moment in 0..<500 {
+        let task = try await root.rekey(path("/site/d"), root.asOwner).task
+        site.siteGate.interrupt(after: moment) {
+          await #expect(throws: Never.self) {
+            try await writer.write([1], to: path("/site/d/a"), at: UInt64(moment), writer.asOwner)
+          }
+        }
+        #expect(try await root.run(task) == "")
+        guard site.siteGate.endInterruption() else { return #expect(moment > 10) }
+        content[moment] = 1
+        let isKept = try await root.get("/site/d/a") == content
+        #expect(isKept, "moment \(moment)")
+        #expect(try await !root.isAnythingFormer("/site/d"), "moment \(moment)")
+      }
+      Issue.record("The rekey does not end.")
+    }
+  }
+
+  @Test("A rekey counts no file whose commit has failed, and another service finishes it")
+  func refusedReseal() async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let (root, content) = (site.rootFilesystem, [UInt8](repeating: 7, count: 9_000))
+      try await root.makeDirectory("/site/d")
+      for name in ["a", "b"] { try await root.put("/site/d/\(name)", content) }
+      let task = try await root.rekey(path("/site/d"), root.asOwner).task
+      // Only the commit with the files' new keys passes.
+      site.siteGate.close(after: 1)
+      await #expect(throws: FilesystemError.sector(.unreachable(0))) { try await root.run(task) }
+      #expect(task.figures.inodesTotal == 3 && task.figures.inodesDone <= 1)
+      #expect(try await root.isAnythingFormer("/site/d/a"))
+      site.siteGate.open()
+      let next = try await site.anotherRootFilesystem()
+      #expect(try await next.run(TaskProgress(task.record)) == "")
+      #expect(try await !next.isAnythingFormer("/site/d"))
+      #expect(try await next.get("/site/d/b") == content)
     }
   }
 
