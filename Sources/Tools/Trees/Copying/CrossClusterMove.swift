@@ -56,9 +56,7 @@ package struct CrossClusterMove: Sendable {
     let settings: MovedSettings
     do {
       settings = try await self.moveSettings(of: copied)
-      for original in copied where original.info.type == .directory {
-        try await original.requireSameAccess(self.client, advice: "all originals are kept, so try again")
-      }
+      try await self.makeSteps().requireSameAccess(ofDirectoriesIn: copied)
     } catch {
       await self.discard(copied, after: error)
       throw error
@@ -68,7 +66,7 @@ package struct CrossClusterMove: Sendable {
       let holders: String = original.info.readcaps.joined(separator: ", ")
       self.note("\(original.path): its key for \(holders) does not open the copy; see 'btrpc help grant'")
     }
-    do { try await self.removeOriginals(copied) } catch {
+    do { try await self.makeSteps().removeOriginals(copied) } catch {
       if info.type == .directory {
         self.note(
           "\(destination) has all files as they were copied; changes since then are only in the rest of \(source)")
@@ -83,10 +81,11 @@ package struct CrossClusterMove: Sendable {
   ///
   /// - Parameter rules: the rules for the copy of a file; nil for those of the original.
   func moveFile(_ source: RemotePath, to destination: RemotePath, rules: AccessRules?) async throws -> FileInfo {
-    var copied: [CopiedOriginal] = []
     let shares = try await CopiedShares(self.client, isMove: true, to: destination)
-    let info = try await self.copy(source, to: destination, &copied, shares, rules: rules)
-    try await self.removeOriginals(copied)
+    let steps: MoveSteps = self.makeSteps()
+    let info = try await steps.copy(
+      MoveSteps.Item(source: source, destination: destination, isDirectory: false, shares: shares, rules: rules))
+    try await steps.removeOriginals(steps.takeCopied())
     return info
   }
 
@@ -95,6 +94,10 @@ package struct CrossClusterMove: Sendable {
     var move = self
     move.copiesEntries = false
     try await move.moveSettings(of: move.copy(source, to: destination).copied).report(source, to: self.note)
+  }
+
+  private func makeSteps() -> MoveSteps {
+    MoveSteps(copier: self.copier, replaces: self.replaces, copiesEntries: self.copiesEntries, note: self.note)
   }
 
   private func moveSettings(of copied: [CopiedOriginal]) async throws -> MovedSettings {
@@ -138,7 +141,11 @@ package struct CrossClusterMove: Sendable {
       try await PlannedCopy(at: [destination, destination.parent], self.client)?
         .requireSpace(for: [(source, destination)], conflicts: .avoid, isMove: true)
     }
-    var copied: [CopiedOriginal] = []
+    let steps: MoveSteps = self.makeSteps()
+    func copyTop(to path: RemotePath) async throws -> FileInfo {
+      try await steps.copy(
+        MoveSteps.Item(source: source, destination: path, isDirectory: original.type == .directory, shares: shares))
+    }
     let info: FileInfo
     if self.replaces, original.type != .directory, let present = try await self.copier.existingFile(destination) {
       guard present.type != .directory else {
@@ -147,15 +154,14 @@ package struct CrossClusterMove: Sendable {
           error: BlocktreeError(code: .failedPrecondition, reason: .isDirectory, message: "This is a directory."))
       }
       // Like a rename: an existing link is replaced, not followed, and the old file remains until the copy is complete.
-      info = try await self.copier.replace(destination, inheriting: self.inheritance) { beside in
-        try await self.copy(source, to: beside, &copied, shares)
-      }
+      info = try await self.copier.replace(destination, inheriting: self.inheritance, by: copyTop)
     } else {
-      do { info = try await self.copy(source, to: destination, &copied, shares) } catch {
-        await self.discard(copied, after: error)
+      do { info = try await copyTop(to: destination) } catch {
+        await self.discard(steps.takeCopied(), after: error)
         throw error
       }
     }
+    let copied: [CopiedOriginal] = steps.takeCopied()
     if original.type != .symbolicLink, shares.leavesShares(original) {
       let hasShares: Bool = copied.contains { $0.info.share?.isAutomatic == false }
       let state: String = hasShares ? "private now, except for the shared folders in it" : "private now"
@@ -164,78 +170,8 @@ package struct CrossClusterMove: Sendable {
     return (info, copied)
   }
 
-  private static func moveIntoItselfError(_ source: RemotePath) -> CommandFailure {
+  static func moveIntoItselfError(_ source: RemotePath) -> CommandFailure {
     CommandFailure(about: source, "a directory cannot be moved into itself")
-  }
-
-  // MARK: Copying
-
-  /// Copies a tree, and records the copied files. Directories are recorded after their contents, even if these fail.
-  ///
-  /// - Parameter top: the new top directory, once it exists. If the copy meets it, the source contains the destination.
-  private func copy(
-    _ source: RemotePath, to destination: RemotePath, _ copied: inout [CopiedOriginal], _ shares: CopiedShares,
-    top: FileID? = nil, rules: AccessRules? = nil
-  ) async throws -> FileInfo {
-    let original: FileInfo = try await withErrorPath(source.text) {
-      try await self.client.stat(source.text, followsLink: false)
-    }
-    var info: FileInfo = original
-    if let rules { info.setRules(rules) }
-    info = shares.restricted(info)
-    if info.id == top { throw Self.moveIntoItselfError(source) }
-    let copy: FileInfo
-    switch info.type {
-    case .file: copy = try await self.copier.copyFile(source, info, to: destination)
-    case .symbolicLink: copy = try await self.copier.copySymbolicLink(source, info, to: destination)
-    case .directory:
-      try shares.requireManager(of: info, at: source)
-      let (made, isNew): (FileInfo, Bool) = try await withErrorPath(destination.text) {
-        try await self.makeDirectory(destination)
-      }
-      let inside = try await withErrorPath(destination.text) {
-        try await shares.entering(info, copiedTo: destination, note: self.note)
-      }
-      defer {
-        copied.append(CopiedOriginal(path: source, info: original, copyPath: destination, copy: made, isCopyNew: isNew))
-      }
-      var entries: [DirectoryEntry] = []
-      try await withErrorPath(source.text) {
-        guard self.copiesEntries else { return }
-        if info.isStale { throw BlocktreeError.staleListing }
-        for try await entry in self.client.list(source.text) { entries.append(entry) }
-      }
-      for entry in entries {
-        _ = try await self.copy(
-          source.appending(entry.name), to: destination.appending(entry.name), &copied, inside, top: top ?? made.id)
-      }
-      return try await self.copier.completeDirectory(made, at: destination, like: source, info)
-    default: throw CommandFailure(about: source, "files of the type \(info.type) cannot be moved to another cluster")
-    }
-    copied.append(CopiedOriginal(path: source, info: original, copyPath: destination, copy: copy, isCopyNew: true))
-    return copy
-  }
-
-  /// Makes a directory that only the caller may use until it is complete. Like a rename,
-  /// may replace an empty directory. Also returns whether the directory is new.
-  private func makeDirectory(_ path: RemotePath) async throws -> (FileInfo, Bool) {
-    do {
-      return (try await self.client.makeDirectory(path.text, mode: 0o700), true)
-    } catch let error as BlocktreeError where error.reason == .alreadyExists && self.replaces {
-      let present = try await self.client.stat(path.text, followsLink: false)
-      // The members of a shared folder would get the copy.
-      guard present.type == .directory, present.share == nil else { throw error }
-      guard try await self.client.listPage(path.text, count: 1).entries.isEmpty else {
-        throw BlocktreeError(code: .failedPrecondition, reason: .notEmpty, message: "The directory is not empty.")
-      }
-      guard present.readcaps.isEmpty, present.owner.utf8.elementsEqual((self.client.profile.person ?? "").utf8) else {
-        // Its owner and the holders of its key would get the copy.
-        try await self.client.permanent.remove(path.text, .directory)
-        return (try await self.client.makeDirectory(path.text, mode: 0o700), true)
-      }
-      let closed: AttributeChanges = AttributeChanges(mode: 0o700, access: [])
-      return (try await self.client.setAttributes(path.text, closed, followsLink: false), false)
-    }
   }
 
   /// Deletes the copy of a tree whose move has failed, because it would block the next attempt. Gives up in an outage.
@@ -256,41 +192,5 @@ package struct CrossClusterMove: Sendable {
       isComplete = false
     }
     if !isComplete { self.note("\(top.copyPath): a partial copy remains; check and remove it before you try again") }
-  }
-
-  /// Removes the originals. Stops with an error at a file that was changed after its copy. That file and all later
-  /// originals remain.
-  private func removeOriginals(_ copied: [CopiedOriginal]) async throws {
-    // Removing one of several names raises the file's version by one.
-    var removedNameCounts: [FileID: UInt64] = [:]
-    for original in copied {
-      let path = original.path
-      if original.info.type == .directory {
-        try await original.requireSameAccess(self.client, advice: "repeat that change for \(original.copyPath)")
-      }
-      try await withErrorPath(path.text) {
-        if original.info.type == .directory { return try await self.client.permanent.remove(path.text, .directory) }
-        let version = original.info.version + removedNameCounts[original.info.id, default: 0]
-        do {
-          try await original.removeFile(self.client, version: version)
-        } catch let error as BlocktreeError where error.reason == .fileChanged {
-          throw self.copier.changedError(path)
-        }
-        removedNameCounts[original.info.id, default: 0] += 1
-      }
-    }
-  }
-}
-
-extension FileInfo {
-  fileprivate mutating func setRules(_ rules: AccessRules) {
-    (self.owner, self.group) = (rules.owner.description, rules.group.description)
-    self.mode = FileMode(rawValue: rules.mode.rawValue)
-    self.access = rules.entries.map { entry in
-      switch entry.subject {
-      case .principal(let path): .init(path: path.description, isGroup: false, permission: entry.permission.rawValue)
-      case .group(let path): .init(path: path.description, isGroup: true, permission: entry.permission.rawValue)
-      }
-    }
   }
 }

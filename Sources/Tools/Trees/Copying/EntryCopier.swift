@@ -13,6 +13,8 @@ struct EntryCopier: Sendable {
   /// Whether the copy takes the original's place. Then it keeps its owner, if the caller may give files away.
   let isMove: Bool
   var countBytes: @Sendable (UInt64) -> Void = { _ in }
+  /// Small files wait here between their read and their write.
+  var writeBarrier: BatchBarrier?
   /// Whether a process has refused to let the caller give files away.
   private let isOwnerChangeRefused: LatchingFlag = LatchingFlag()
   /// Whether a node has answered that a move crosses clusters, so that it cannot copy.
@@ -125,6 +127,7 @@ struct EntryCopier: Sendable {
         try await client.readBytes(source.text, count: Int(Self.singleRequestByteCountMax))
       }
       try self.requireUnchanged(file.info, at: source, since: info)
+      await self.writeBarrier?.wait()
       copy = try await client.write(file.bytes, to: path, mode, mode: info.initialCopyMode, modified: info.modified)
       self.countBytes(info.size)
     } else {

@@ -4,11 +4,11 @@ package import BlocktreeClient
 private import Synchronization
 internal import Trust
 
-/// Copies files and trees within the domain. One task walks the trees, and several others copy files.
+/// Copies files and trees within the domain.
 ///
 /// The copies belong to the caller, and are never more open than the originals; see `EntryCopier`, `CopiedShares`
 /// and `ShareBoundary`. If a file fails, the copy reports it and continues. ``PlannedCopy`` can refuse it as a whole.
-package struct TreeCopy: Sendable {
+package struct TreeCopy: DomainCopy, Sendable {
   package enum Event: Sendable {
     case transferred(byteCount: UInt64)
     /// A file, symbolic link or new directory is complete.
@@ -24,20 +24,17 @@ package struct TreeCopy: Sendable {
   /// Whether a directory's entries are added to an existing directory, which keeps its attributes.
   package var mergesDirectories: Bool = false
 
-  private var copier: EntryCopier
+  var copier: EntryCopier
   private let report: @Sendable (Event) -> Void
   private let outages: OutageWatch = OutageWatch()
   private var client: Client { self.copier.client }
-
-  /// Each stream keeps its unconfirmed data in memory.
-  private static let streamCountMax: Int = 4
 
   package init(_ client: Client, report: @escaping @Sendable (Event) -> Void) {
     self.copier = EntryCopier(client: client, isMove: false) { report(.transferred(byteCount: $0)) }
     self.report = report
   }
 
-  private struct Item: Sendable {
+  struct Item: CopyItem {
     var source: RemotePath
     var destination: RemotePath
     var isDirectory: Bool
@@ -53,16 +50,6 @@ package struct TreeCopy: Sendable {
     var tops: [BlocktreeClient.FileID] = []
   }
 
-  private struct UnfinishedDirectory: Sendable {
-    let item: Item
-    let original: FileInfo
-    let copy: FileInfo
-    /// False for an existing directory that was read-only like its original, and is writable during the copy.
-    let isNew: Bool
-  }
-
-  private typealias OpenedDirectory = (unfinished: UnfinishedDirectory?, entries: [Item])
-
   /// Copies each source to its destination. A value can run only once. Throws only cancellation.
   package func run(_ pairs: [(source: RemotePath, destination: RemotePath)]) async throws {
     let hasEnded: Bool = try await self.outages.run {
@@ -75,39 +62,19 @@ package struct TreeCopy: Sendable {
   }
 
   private func copy(_ pairs: [(source: RemotePath, destination: RemotePath)]) async throws {
-    var directories: [UnfinishedDirectory] = []
-    try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
-      let retries: SpaceRetries = SpaceRetries { try self.fail($0) }
-      var jobs: CopyJobs<Item> = CopyJobs(isUpload: true, streamCountMax: Self.streamCountMax, retries: retries) {
-        _ = try await self.performTogether($0, sharesStream: $1) { try await $0.attemptFile($1, retries) }
-      }
-      var destinations: Set<RemotePath> = []
-      var tops: [Item] = []
-      for item in try await self.performTogether(pairs, { try await $0.top($1.source, to: $1.destination) }) {
-        if destinations.insert(item.destination).inserted {
-          tops.append(item)
-        } else {
-          try self.fail(
-            CommandFailure(
-              "\(item.source): this was not copied, as it would overwrite \(item.destination), which was just written"))
-        }
-      }
-      do { try await self.requireSpace(for: tops) } catch { return try self.fail(error) }
-      try await self.walk(tops, &directories, retries, &jobs, &group)
-      try await jobs.waitForAll(in: &group)
-    }
-    // Deeper directories come first, because the mode of a directory may close it.
-    let levels: [Int: [UnfinishedDirectory]] = Dictionary(grouping: directories) { $0.item.destination.names.count }
-    for (_, level) in levels.sorted(by: { $0.key > $1.key }) {
-      _ = try await self.performTogether(level) { copy, directory -> Void in
-        guard directory.isNew else {
-          return try await copy.setMode(directory.copy.mode, of: directory.item.destination)
-        }
-        let info: FileInfo = try await copy.copier.completeDirectory(
-          directory.copy, at: directory.item.destination, like: directory.item.source, directory.original)
-        copy.report(.copied(directory.item.destination, info))
+    var destinations: Set<RemotePath> = []
+    var tops: [Item] = []
+    for item in try await self.performTogether(pairs, { try await $0.top($1.source, to: $1.destination) }) {
+      if destinations.insert(item.destination).inserted {
+        tops.append(item)
+      } else {
+        try self.fail(
+          CommandFailure(
+            "\(item.source): this was not copied, as it would overwrite \(item.destination), which was just written"))
       }
     }
+    do { try await self.requireSpace(for: tops) } catch { return try self.fail(error) }
+    try await self.copyTrees(tops)
   }
 
   /// The node itself refuses a single file that cannot fit.
@@ -119,54 +86,7 @@ package struct TreeCopy: Sendable {
       for: tops.map { ($0.source, $0.destination) }, conflicts: conflicts)
   }
 
-  private func walk(
-    _ items: [Item], _ directories: inout [UnfinishedDirectory], _ retries: SpaceRetries,
-    _ jobs: inout CopyJobs<Item>, _ group: inout CopyJobs<Item>.Group
-  ) async throws {
-    for item in items where !item.isDirectory {
-      if let size = item.size, size <= CopyLimits.smallFileByteCountMax {
-        try await jobs.add(item, byteCount: size, to: &group)
-      } else {
-        try await jobs.add(to: &group) { try await self.attemptFile(item, retries) }
-      }
-    }
-    for page in items.filter(\.isDirectory).pages {
-      let attempts: [(item: Item, opened: OpenedDirectory?)] = try await self.performTogether(page) { copy, item in
-        do { return (item, try await copy.openDirectory(item)) } catch let error where SpaceRetries.isLackOfSpace(error)
-        {
-          return (item, nil)
-        }
-      }
-      // The running transfers may hold the space for a new directory.
-      let refused: [Item] = attempts.filter { $0.opened == nil }.map(\.item)
-      if !refused.isEmpty { try await jobs.waitForAll(in: &group) }
-      let opened: [OpenedDirectory] =
-        try await attempts.compactMap(\.opened) + self.performTogether(refused) { try await $0.openDirectory($1) }
-      directories += opened.compactMap(\.unfinished)
-      try await self.walk(opened.flatMap(\.entries), &directories, retries, &jobs, &group)
-    }
-  }
-
-  /// Runs `body` for a batch of elements at a time, whose requests share messages. Reports and leaves out failures.
-  private func performTogether<Element: Sendable, Value: Sendable>(
-    _ elements: [Element], sharesStream: Bool = true,
-    _ body: @escaping @Sendable (TreeCopy, Element) async throws -> Value
-  ) async throws -> [Value] {
-    var copy: TreeCopy = self
-    copy.copier.client.batchesOperations = sharesStream && elements.count > 1
-    var values: [Value] = []
-    for page in elements.pages {
-      let results: [Result<Value, any Error>] = await self.client.onEventLoop { [copy] in
-        await page.concurrentResults { try await body(copy, $0) }
-      }
-      for result in results {
-        do { values.append(try result.get()) } catch { try self.fail(error) }
-      }
-    }
-    return values
-  }
-
-  private func fail(_ error: any Error) throws {
+  func fail(_ error: any Error) throws {
     try Task.checkCancellation()
     self.report(.failed(error))
     self.outages.notice(error)
@@ -215,8 +135,7 @@ package struct TreeCopy: Sendable {
     return info
   }
 
-  /// Lists a directory, and makes or finds its copy. Only the caller may use a new one until it is complete.
-  private func openDirectory(_ item: Item) async throws -> OpenedDirectory {
+  func openDirectory(_ item: Item) async throws -> OpenedDirectory {
     let info: FileInfo = try await self.describe(item)
     if item.tops.contains(info.id) { throw Self.intoItselfError(item.source) }
     let entries: [DirectoryEntry] = try await withErrorPath(item.source.text) {
@@ -256,7 +175,17 @@ package struct TreeCopy: Sendable {
       return next
     }
     guard present == nil || isOpened else { return (nil, items) }
-    return (UnfinishedDirectory(item: item, original: info, copy: copy, isNew: present == nil), items)
+    let unfinished: UnfinishedDirectory = UnfinishedDirectory(
+      source: item.source, destination: item.destination, original: info, copy: copy, isNew: present == nil)
+    return (unfinished, items)
+  }
+
+  func complete(_ directory: UnfinishedDirectory) async throws {
+    // An existing directory was read-only like its original, and is writable only during the copy.
+    guard directory.isNew else { return try await self.setMode(directory.copy.mode, of: directory.destination) }
+    let info: FileInfo = try await self.copier.completeDirectory(
+      directory.copy, at: directory.destination, like: directory.source, directory.original)
+    self.report(.copied(directory.destination, info))
   }
 
   private func setMode(_ mode: FileMode, of path: RemotePath) async throws {
@@ -265,8 +194,7 @@ package struct TreeCopy: Sendable {
     }
   }
 
-  /// Copies a file or symbolic link, and leaves its error to `retries`.
-  private func attemptFile(_ item: Item, _ retries: SpaceRetries) async throws {
+  func attemptFile(_ item: Item, _ retries: SpaceRetries) async throws {
     let counted: Atomic<UInt64> = Atomic(0)
     let attempt: @Sendable (inout Item) async throws -> Void = { item in
       var copy: TreeCopy = self
