@@ -290,7 +290,7 @@ extension MountedTree {
     let writers: FileWriters? = self.options.closesBeforeStoring && writes ? FileWriters() : nil
     if let writers { self.tree.deferredChanges?.setWriters(writers, of: info.id) }
     let queue = WriteQueue(
-      self.backgroundWork, self.pendingWriteByteCount, self.writePacer,
+      self.backgroundWork, self.pendingWriteByteCount, self.writeBatchBudget, self.writePacer,
       store: writers.map { self.storingLate(info.id, node, $0, store) } ?? store)
     return self.state.withLock { state in
       let handle = state.nextHandle()

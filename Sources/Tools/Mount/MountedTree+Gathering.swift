@@ -11,8 +11,8 @@ internal import Trust
 extension MountedTree {
   /// Buffers a change of attributes, to store it together with the bytes that were written before it.
   ///
-  /// - Returns: the file as it will be. Nil if the change must be made separately, because no bytes are buffered,
-  ///   because it is another kind of change, or because the domain will refuse it.
+  /// - Returns: the file as it will be. Nil if the change must be made separately, because the buffer does not
+  ///   hold exactly one step, because it is another kind of change, or because the domain will refuse it.
   func bufferAttributeChange(_ change: FUSEAttributeChange, of node: FUSENode) async -> FUSEReply? {
     // The attributes for local users are set separately from the mode in the domain.
     let isForUsers = change.mode != nil || change.uid != nil || change.gid != nil

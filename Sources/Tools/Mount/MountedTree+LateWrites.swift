@@ -43,12 +43,8 @@ extension MountedTree {
       guard case .write(let write) = request.operation else { return }
       losses.lockFiles.forget(file)
       guard write.flags & O_APPEND == 0 else { return }
-      losses.recordChange(of: Self.range(of: write.bytes, at: write.offset), in: file, by: program)
+      losses.recordChange(of: Range(from: write.offset, count: write.bytes.count), in: file, by: program)
     }
-  }
-
-  private static func range(of bytes: [UInt8], at offset: UInt64) -> Range<UInt64> {
-    offset..<offset + min(UInt64(bytes.count), .max - offset)
   }
 
   /// Extends `store` for writes whose program may not wait for them: retries during outages, and records failures.
@@ -64,7 +60,7 @@ extension MountedTree {
         self.lostWrites.with {
           $0.record(
             MountErrno(late: error), of: file, at: place,
-            leaving: .incomplete(bytes.offset.map { Self.range(of: bytes.bytes, at: $0) }),
+            leaving: .incomplete(bytes.offset.map { Range(from: $0, count: bytes.bytes.count) }),
             writers: writers.programs)
         }
         throw error

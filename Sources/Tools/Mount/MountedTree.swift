@@ -89,6 +89,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let kernelLeases: KernelLeases?
   /// Written bytes that are not stored yet.
   let pendingWriteByteCount: MemoryUsage
+  let writeBatchBudget: WriteBatch.Budget = WriteBatch.Budget()
   /// Memory for cached data of the domain: contents that were read ahead, small files, directory listings, names and
   /// attributes.
   let cacheMemoryUsage: MemoryUsage

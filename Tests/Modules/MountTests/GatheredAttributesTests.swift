@@ -98,16 +98,29 @@ struct GatheredAttributesTests {
     try await Mounted.run(keepsFiles: false) { mount in
       let file = try await mount.create("f", O_WRONLY)
       mount.tree.hold("file.write")
-      try await mount.write(file, "one", at: 0)
-      // At a distant offset, the data is written in a separate step.
-      try await mount.write(file, "two", at: 1_000)
+      try await mount.write(file, Array(repeating: 1, count: 200_000), at: 0)
+      // A write at a distant offset does not wait in one batch with a large one.
+      try await mount.write(file, "two", at: 300_000)
       try await eventually { mount.tree.heldCount("file.write") == 1 }
       async let changed = mount.attributes(Self.change { $0.mode = 0o600 }, of: file.node)
       mount.tree.release("file.write")
       let attributes = try await changed
-      #expect(attributes.size == 1_003 && attributes.mode == 0o100600)
+      #expect(attributes.size == 300_003 && attributes.mode == 0o100600)
       #expect(await Self.flush(file, mount) == .done)
       #expect(mount.tree.calls == ["open", "file.write", "file.write"])
+      #expect(try mount.tree.info("/f").mode == 0o600)
+    }
+  }
+
+  @Test("Attributes are set after scattered writes, in a step of their own")
+  func scattered() async throws {
+    try await Mounted.run(keepsFiles: false) { mount in
+      let file = try await mount.create("f", O_WRONLY)
+      try await mount.write(file, "two", at: 1_000)
+      try await mount.write(file, "one", at: 0)
+      let attributes = try await mount.attributes(Self.change { $0.mode = 0o600 }, of: file.node)
+      #expect(attributes.size == 1_003 && attributes.mode == 0o100600)
+      #expect(await Self.flush(file, mount) == .done)
       #expect(try mount.tree.info("/f").mode == 0o600)
     }
   }

@@ -61,7 +61,7 @@ struct WriteQueueTests {
   private func run(_ process: Process, _ body: (WriteQueue) async throws -> Void) async throws {
     let backgroundWork = BackgroundWork()
     let held = MemoryUsage(max: .max)
-    let queue = WriteQueue(backgroundWork, held, .local()) { try await process.write($0, $1, $2) }
+    let queue = WriteQueue(backgroundWork, held, WriteBatch.Budget(), .local()) { try await process.write($0, $1, $2) }
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { await backgroundWork.run() }
       let result: Result<Void, any Error>
@@ -88,13 +88,60 @@ struct WriteQueueTests {
     #expect((process.state.withLock { $0.underWayCountMax } > 1) == !isOld)
   }
 
+  @Test("Scattered writes are sent 64 at a time, within a budget for the whole mount that every batch returns")
+  func batches() async throws {
+    let (work, budget) = (BackgroundWork(), WriteBatch.Budget())
+    let begun = Mutex(0)
+    let queues = (0..<5).map { _ in
+      WriteQueue(work, MemoryUsage(max: .max), budget, .local()) { _, _, _ in begun.withLock { $0 += 1 } }
+    }
+    async let running: Void = work.run()
+    for round in 0..<2 {
+      begun.withLock { $0 = 0 }
+      for queue in queues.prefix(3) {
+        for number in 0..<64 { try await queue.write([1], at: Self.offset(number)) }
+      }
+      // The budget has three steps left.
+      for number in 0..<4 { try await queues[3 + round].write([1], at: Self.offset(number)) }
+      #expect(begun.withLock { $0 } == 0)
+      try await queues[3 + round].write([1], at: Self.offset(4))
+      try await eventually { begun.withLock { $0 } == 4 }
+      try await queues[0].write([1], at: Self.offset(64))
+      try await eventually { begun.withLock { $0 } == 68 }
+      for queue in queues { try await queue.flushReportingFailure() }
+    }
+    work.endRunWhenIdle()
+    await running
+  }
+
+  @Test("Steps that came out of order are sent again together")
+  func resending() async throws {
+    let work = BackgroundWork()
+    let attempts = Mutex([UInt64?: Int]())
+    let queue = WriteQueue(work, MemoryUsage(max: .max), WriteBatch.Budget(), .local()) { bytes, _, former in
+      if bytes.offset == 0 { return try await eventually { attempts.withLock { $0.count } == 10 } }
+      let count = attempts.withLock { attempts in
+        attempts[bytes.offset, default: 0] += 1
+        return attempts[bytes.offset]
+      }
+      if count == 1 { throw BlocktreeError(code: .failedPrecondition, reason: .outOfOrder, message: "for a test") }
+      #expect((former == nil) == (bytes.offset == Self.offset(1)))
+      try await eventually { attempts.withLock { $0.values.allSatisfy { $0 == 2 } } }
+    }
+    async let running: Void = work.run()
+    for number in 0...10 { try await queue.write([1], at: Self.offset(number)) }
+    try await queue.flushReportingFailure()
+    work.endRunWhenIdle()
+    await running
+  }
+
   @Test("Two full steps overlap in a window of one and a half")
   func fullSteps() async throws {
     let (pacer, work) = (Pacer { 0 }, BackgroundWork())
     let begun = Mutex(0)
     pacer.end(pacer.begin(384 << 10), wasDelivered: true)
     #expect(pacer.windowByteCount == 3 << 20)
-    let queue = WriteQueue(work, MemoryUsage(max: .max), pacer) { _, _, _ in
+    let queue = WriteQueue(work, MemoryUsage(max: .max), WriteBatch.Budget(), pacer) { _, _, _ in
       begun.withLock { $0 += 1 }
       try await eventually { begun.withLock { $0 } == 2 }
     }
@@ -111,7 +158,7 @@ struct WriteQueueTests {
     /// The writes accepted between two errors that the program got.
     var taken: [[Int]] = [[]]
     try await self.run(process) { queue in
-      for number in 0..<400 {
+      for number in 0..<1_500 {
         do {
           try await queue.write(Array("!\(number)".utf8), at: Self.offset(number))
           taken[taken.count - 1].append(number)

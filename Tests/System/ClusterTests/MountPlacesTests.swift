@@ -39,6 +39,30 @@ struct MountPlacesTests {
     }
   }
 
+  @Test("scattered writes survive a killed leader, and a full quota keeps the first ones without a gap")
+  func scatteredWrites() async throws {
+    try await Self.withFolders { cluster, one, other in
+      let scratch = try Scratch()
+      let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      let program = Installed.path("Tests/System/MountJobs/scattered-writes")
+      let writer = try Program(program, ["\(one)/file", "\(other)/file", "--until", "\(scratch.path)/stop"])
+      try await shell.succeed("until test $(du -k \(other)/file | cut -f 1) -gt 400; do sleep 0.05; done 2> /dev/null")
+      let leader = try await cluster.leader()
+      await cluster.kill(leader)
+      try await cluster.start(leader)
+      try await shell.succeed("touch stop")
+      let end = try await writer.end(within: .seconds(300))
+      #expect(end.status == 0, "\(end)")
+      try await cluster.settle()
+      try await shell.succeed(
+        """
+        mkdir \(one)/small
+        '\(program)' \(one)/small/file \(other)/small/file --limit 'btrpc quota set /both/small 1M'
+        """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
   /// Waits until all mounts hold leases. The jobs would also pass without any.
   private static func awaitLeases(in cluster: DaemonCluster, of folders: [String]) async throws {
     try await eventually("the mounts hold leases") {

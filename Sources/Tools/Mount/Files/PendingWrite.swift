@@ -24,6 +24,12 @@ struct PendingWrite: Hashable, Sendable {
 
   var isFull: Bool { self.bytes.count >= self.byteCountMax }
 
+  /// The written range. Nil if the step appends, or sets a mode or times.
+  var plainRange: Range<UInt64>? {
+    guard self.attributes == WrittenAttributes(clearsSetID: self.attributes.clearsSetID) else { return nil }
+    return self.offset.map { Range(from: $0, count: self.bytes.count) }
+  }
+
   /// Adds bytes that follow the present ones directly, or overwrite them. Returns false for any other offset, or if
   /// there is no space.
   mutating func mergeIfAdjacent(_ more: [UInt8], at offset: UInt64?, clearsSetID: Bool) -> Bool {
@@ -75,4 +81,9 @@ struct PendingWrite: Hashable, Sendable {
     guard distance <= UInt64(self.bytes.count) else { return nil }
     return Int(distance)
   }
+}
+
+extension Range<UInt64> {
+  /// A range of a file. It ends at the largest offset if it would overflow.
+  init(from offset: UInt64, count: Int) { self = offset..<offset + Swift.min(UInt64(count), .max - offset) }
 }

@@ -8,17 +8,17 @@ private import struct Synchronization.Atomic
 /// Buffers the writes of a program through one opening of a file, with attributes that are set meanwhile, and stores
 /// them in order, in few steps.
 ///
-/// While some steps are in progress, the next one is buffered; beyond that, writers wait. Each step names its
-/// predecessor, and is stored directly after it or not at all. If a step fails, the steps that depend on it fail, too,
-/// and the buffer is dropped, so that no gap is left in the middle. The next write throws the error; after that, writes
-/// are accepted again. ``flushReportingFailure(forgets:)`` throws the error even if a write has already reported it.
+/// While some batches of steps are in progress, the next one is buffered; beyond that, writers wait. Each step names
+/// its predecessor, and is stored directly after it or not at all. If a step fails, the steps that depend on it fail,
+/// too, and the buffer is dropped, so that no gap is left in the middle. The next write throws the error; after that,
+/// writes are accepted again. ``flushReportingFailure(forgets:)`` throws the error even if a write has reported it.
 actor WriteQueue {
   /// Stores one step.
   ///
   /// - Parameters:
   ///   - change: identifies the step, so that it is stored once, even if this is called again.
   ///   - former: the previous step, which may still be in progress; nil if all previous steps have ended. If this
-  ///     throws `BlocktreeError.Reason.outOfOrder`, it is called again when all previous steps have ended.
+  ///     throws `BlocktreeError.Reason.outOfOrder`, it is called again. The last attempt has no `former`.
   typealias Store =
     @Sendable (
       _ bytes: PendingWrite, _ change: OpenFileChange, _ former: OpenFileChange?
@@ -27,13 +27,14 @@ actor WriteQueue {
   private let store: Store
   private let backgroundWork: BackgroundWork
   private let bufferedByteCount: MemoryUsage
-  /// Shared by all openings of the mount. Each may have one step in progress even if the window is full.
+  private let budget: WriteBatch.Budget
+  /// Shared by all openings of the mount. Each may have one batch in progress even if the window is full.
   private let pacer: Pacer
   private let writesOrFailurePending = Atomic(false)
   /// Progress of all steps, because a caller that waits for one also waits for those before it.
   private let progress = AwaitedTransferProgress()
 
-  private var bufferedWrite: PendingWrite?
+  private var buffer: WriteBatch?
   private var failure: (any Error)?
   /// The failure, until a write or a flush has thrown it.
   private(set) var unreportedFailure: (any Error)?
@@ -47,6 +48,9 @@ actor WriteQueue {
   private var startedStepCount = 0
   /// Number of steps that have ended. Steps end in the order in which they began.
   private var endedStepCount = 0
+  private var runningBatchCount: Int = 0
+  /// The last step that was sent again because it came out of order.
+  private var lastResentStep: Int = 0
   /// The step that was begun last.
   private var predecessorOfNextStep: OpenFileChange?
   /// Whether a step has failed and later steps that depend on it are still in progress. New writes wait until these
@@ -54,12 +58,16 @@ actor WriteQueue {
   private var isDrainingAfterFailure = false
   private var waiters: [CheckedContinuation<Void, Never>] = []
 
-  /// Maximum number of steps in progress: three that the process stores in one commit, and two on their way.
-  private static let concurrentStepsMax = 5
+  /// Maximum number of batches in progress: three full ones that the node stores in one commit, and two on their way.
+  private static let runningBatchCountMax: Int = 5
 
-  init(_ backgroundWork: BackgroundWork, _ held: MemoryUsage, _ pacer: Pacer, store: @escaping Store) {
+  init(
+    _ backgroundWork: BackgroundWork, _ held: MemoryUsage, _ budget: WriteBatch.Budget, _ pacer: Pacer,
+    store: @escaping Store
+  ) {
     self.backgroundWork = backgroundWork
     self.bufferedByteCount = held
+    self.budget = budget
     self.pacer = pacer
     self.store = store
   }
@@ -79,7 +87,7 @@ actor WriteQueue {
     _ bytes: [UInt8], at offset: UInt64?, clearsSetID: Bool = false, isPastEnd: Bool = false, waits: Bool = false
   ) async throws {
     while true {
-      if waits, self.bufferedWrite != nil || self.startedStepCount != self.endedStepCount {
+      if waits, self.buffer != nil || self.startedStepCount != self.endedStepCount {
         await self.waitForWrites()
         continue
       }
@@ -96,50 +104,47 @@ actor WriteQueue {
         throw failure
       }
       self.writeFailedAt = nil
-      if self.bufferedWrite == nil {
-        self.bufferedWrite = PendingWrite(bytes, at: offset, clearsSetID: clearsSetID)
+      guard let count = self.buffer?.byteCount else {
+        self.buffer = WriteBatch(PendingWrite(bytes, at: offset, clearsSetID: clearsSetID))
         self.bufferedByteCount.add(bytes.count)
         break
       }
-      let count = self.bufferedWrite?.bytes.count ?? 0
       // A single write stays whole, so that it is stored atomically.
       if count + bytes.count <= self.pacer.windowByteCount,
-        self.bufferedWrite?.mergeIfAdjacent(bytes, at: offset, clearsSetID: clearsSetID) == true
+        self.buffer?.add(bytes, at: offset, clearsSetID: clearsSetID, self.budget) == true
       {
-        self.bufferedByteCount.add((self.bufferedWrite?.bytes.count ?? 0) - count)
+        self.bufferedByteCount.add((self.buffer?.byteCount ?? 0) - count)
         break
       }
       await self.startStepsThrough(self.startedStepCount + 1)
     }
     self.updatePendingFlag()
     if waits {
-      self.bufferedWrite?.isAwaited = true
+      self.buffer?.markAwaited()
       let number: Int = self.startedStepCount + 1
       await self.waitForWrites()
       if let failure = self.awaitedFailures.removeValue(forKey: number) { throw failure }
     } else if self.bufferedByteCount.isFull {
       await self.waitForWrites()
-    } else if self.bufferedWrite?.isFull == true {
+    } else if self.buffer?.isFull == true {
       await self.startStepsThrough(self.startedStepCount + 1)
     }
   }
 
   /// Adds attributes to the buffered bytes, to be stored together.
   ///
-  /// - Returns: everything that is buffered. Nil if nothing is buffered; then the attributes were not added.
+  /// - Returns: everything that is buffered. Nil unless that is one step; then the attributes were not added.
   func set(_ attributes: WrittenAttributes) async -> PendingWrite? {
     // Until a step has ended, the resulting state of the file is unknown.
     while self.startedStepCount != self.endedStepCount { await self.waitForStepEnd() }
-    self.bufferedWrite?.set(attributes)
-    return self.bufferedWrite
+    return self.buffer?.set(attributes)
   }
 
   /// Returns when all earlier writes are stored or have failed.
   func waitForWrites() async {
     await self.startStepsThrough(self.startedStepCount + 1)
     // Use the actual number: if an earlier step has failed, the buffer was dropped, and no step was begun.
-    let last = self.startedStepCount
-    while self.endedStepCount < last { await self.waitForStepEnd() }
+    await self.waitForSteps(through: self.startedStepCount)
   }
 
   /// Waits like ``waitForWrites()``, and throws the error if a write has failed.
@@ -164,79 +169,126 @@ actor WriteQueue {
 
   /// Starts to store the buffered bytes, unless a step is in progress.
   func startStoringIfIdle() {
-    if self.startedStepCount == self.endedStepCount { self.startNextStep() }
+    if self.startedStepCount == self.endedStepCount { self.startBatch() }
   }
 
   /// Returns when the step with this number has begun, or nothing is buffered.
   private func startStepsThrough(_ stepNumber: Int) async {
-    while self.startedStepCount < stepNumber, let byteCount = self.bufferedWrite?.bytes.count {
+    while self.startedStepCount < stepNumber, let byteCount = self.buffer?.byteCount {
       // A full step cannot grow with the window. If it waited until two fit, the window could never grow that far.
-      let room: Int = self.bufferedWrite?.isFull == true ? 1 : byteCount
-      let runningCount: Int = self.startedStepCount - self.endedStepCount
-      if runningCount == 0 || runningCount < Self.concurrentStepsMax && self.pacer.hasRoom(for: room) {
-        self.startNextStep()
+      let room: Int = self.buffer?.isFull == true ? 1 : byteCount
+      // Steps that wait to be sent again have no operation id yet, which the next one would need.
+      let mayOverlap: Bool =
+        self.runningBatchCount < Self.runningBatchCountMax && self.lastResentStep <= self.endedStepCount
+      if self.runningBatchCount == 0 || mayOverlap && self.pacer.hasRoom(for: room) {
+        self.startBatch()
       } else {
         await self.waitForStepEnd()
       }
     }
   }
 
-  private func startNextStep() {
-    guard let bytes = self.bufferedWrite else { return }
-    self.bufferedWrite = nil
-    let (change, former) = (
-      OpenFileChange(), self.startedStepCount == self.endedStepCount ? nil : self.predecessorOfNextStep
-    )
-    self.predecessorOfNextStep = change
-    self.startedStepCount += 1
-    let number = self.startedStepCount
-    let transfer: Pacer.Transfer = self.pacer.begin(bytes.bytes.count)
-    self.backgroundWork.start {
-      await AwaitedTransferProgress.$current.withValue(self.progress) {
-        await self.performStep(number, bytes, transfer, change, after: former)
+  private func startBatch() {
+    guard let batch = self.buffer.take() else { return }
+    self.runningBatchCount += 1
+    let transfer: Pacer.Transfer = self.pacer.begin(batch.byteCount)
+    let lastNumber: Int = self.startedStepCount + batch.steps.count
+    for bytes in batch.steps {
+      let (change, former): (OpenFileChange, OpenFileChange?) = (OpenFileChange(), self.predecessorOfNextStep)
+      self.predecessorOfNextStep = change
+      self.startedStepCount += 1
+      let number: Int = self.startedStepCount
+      let ending: (WriteBatch, Pacer.Transfer)? = number == lastNumber ? (batch, transfer) : nil
+      self.backgroundWork.start {
+        await AwaitedTransferProgress.$current.withValue(self.progress) {
+          await self.performStep(number, bytes, change, after: former, ending: ending)
+        }
       }
     }
   }
 
-  private func performStep(
-    _ number: Int, _ bytes: PendingWrite, _ transfer: Pacer.Transfer, _ change: OpenFileChange,
-    after former: OpenFileChange?
-  ) async {
-    var failure: (any Error)?
-    do { try await self.store(bytes, change, former) } catch { failure = error }
-    while self.endedStepCount < number - 1 { await self.waitForStepEnd() }
-    if former != nil, !self.isDrainingAfterFailure, (failure as? BlocktreeError)?.reason == .outOfOrder {
-      failure = nil
-      do { try await self.store(bytes, change, nil) } catch { failure = error }
+  /// Stores a step, and returns its error when all earlier steps have ended.
+  private func storeInOrder(
+    _ number: Int, _ bytes: PendingWrite, _ change: OpenFileChange, after former: OpenFileChange?
+  ) async -> (any Error)? {
+    var failure: (any Error)? = await self.attempt(bytes, change, after: former)
+    if former != nil, Self.isOutOfOrder(failure) {
+      // Follow the predecessor's second attempt at once. Otherwise, each later step would need a commit of its own.
+      while max(self.endedStepCount, self.lastResentStep) < number - 1 { await self.waitForStepEnd() }
+      if self.endedStepCount < number - 1, !self.isDrainingAfterFailure {
+        self.recordResending(number)
+        failure = await self.attempt(bytes, change, after: former)
+      }
     }
-    self.pacer.end(transfer, wasDelivered: failure == nil)
+    await self.waitForSteps(through: number - 1)
+    guard former != nil, !self.isDrainingAfterFailure, Self.isOutOfOrder(failure) else { return failure }
+    self.recordResending(number)
+    return await self.attempt(bytes, change, after: nil)
+  }
+
+  private func attempt(
+    _ bytes: PendingWrite, _ change: OpenFileChange, after former: OpenFileChange?
+  ) async -> (any Error)? {
+    do { try await self.store(bytes, change, former) } catch { return error }
+    return nil
+  }
+
+  private static func isOutOfOrder(_ failure: (any Error)?) -> Bool {
+    (failure as? BlocktreeError)?.reason == .outOfOrder
+  }
+
+  private func recordResending(_ number: Int) {
+    self.lastResentStep = max(self.lastResentStep, number)
+    self.resumeWaiters()
+  }
+
+  /// - Parameter ending: the batch and its transfer, if this is their last step.
+  private func performStep(
+    _ number: Int, _ bytes: PendingWrite, _ change: OpenFileChange, after former: OpenFileChange?,
+    ending: (WriteBatch, Pacer.Transfer)?
+  ) async {
+    let failure: (any Error)? = await self.storeInOrder(number, bytes, change, after: former)
+    if let (batch, transfer) = ending {
+      self.pacer.end(transfer, wasDelivered: failure == nil)
+      self.runningBatchCount -= 1
+      self.release(batch)
+    }
     if bytes.isAwaited {
       self.awaitedFailures[number] = failure
     } else if let failure, !self.isDrainingAfterFailure {
       // Failures of steps that depend on a failed one are not reported.
       (self.failure, self.mustFailNextWrite) = (self.failure ?? failure, true)
       self.unreportedFailure = failure
-      self.bufferedByteCount.add(-(self.bufferedWrite?.bytes.count ?? 0))
-      self.bufferedWrite = nil
+      if let dropped = self.buffer.take() { self.release(dropped) }
       self.isDrainingAfterFailure = true
     }
-    self.bufferedByteCount.add(-bytes.bytes.count)
     self.endedStepCount = number
     if self.endedStepCount == self.startedStepCount {
       (self.isDrainingAfterFailure, self.predecessorOfNextStep) = (false, nil)
     }
     self.updatePendingFlag()
-    let waiters = self.waiters
-    self.waiters = []
-    for waiter in waiters { waiter.resume() }
+    self.resumeWaiters()
+  }
+
+  private func release(_ batch: WriteBatch) {
+    self.bufferedByteCount.add(-batch.byteCount)
+    self.budget.release(batch)
   }
 
   private func updatePendingFlag() {
-    let isIdle = self.bufferedWrite == nil && self.startedStepCount == self.endedStepCount && self.failure == nil
+    let isIdle = self.buffer == nil && self.startedStepCount == self.endedStepCount && self.failure == nil
     self.writesOrFailurePending.store(!isIdle, ordering: .releasing)
   }
 
-  /// Returns when a step has ended.
+  private func resumeWaiters() {
+    for waiter in exchange(&self.waiters, with: []) { waiter.resume() }
+  }
+
+  private func waitForSteps(through number: Int) async {
+    while self.endedStepCount < number { await self.waitForStepEnd() }
+  }
+
+  /// Returns when a step has ended, or is sent again.
   private func waitForStepEnd() async {
     let wait = AwaitedTransferProgress.beginWaitingIfMeasured(self.progress)
     defer { wait?.end() }

@@ -117,18 +117,23 @@ final class WriteDependencies: Sendable {
 final class WaitingWrite: Sendable {
   let data: ArraySlice<UInt8>
   let offset: UInt64
+  let attributes: AttributeChange?
   let sealed: FileContentIO.PresealedSectors?
   let request: OperationContext
   private let state: Mutex<Result<FileInfo, FilesystemError>?> = Mutex(nil)
 
   init(
-    _ data: ArraySlice<UInt8>, at offset: UInt64, sealed: FileContentIO.PresealedSectors?, _ request: OperationContext
+    _ data: ArraySlice<UInt8>, at offset: UInt64, setting attributes: AttributeChange?,
+    sealed: FileContentIO.PresealedSectors?, _ request: OperationContext
   ) {
     self.data = data
     self.offset = offset
+    self.attributes = attributes
     self.sealed = sealed
     self.request = request
   }
+
+  var end: UInt64 { self.offset + UInt64(self.data.count) }
 
   /// The result of the shared commit; nil if the write needs a commit of its own.
   var outcome: Result<FileInfo, FilesystemError>? {

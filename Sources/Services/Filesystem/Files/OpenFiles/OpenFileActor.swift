@@ -78,8 +78,8 @@ struct OpenFileActor: ActorBehaviour {
     _ write: OpenFileWrite, under lock: RequiredLock?
   ) async throws(FilesystemError) -> FileInfo? {
     guard !self.needsSingleWrites, let window = try? await self.parts.core.windowByteCount(for: self.file.fileID),
-      let joined = JoinedWrites(write, self.file.writes, windowByteCount: window),
       let volume = try? await self.parts.core.volumes.volume(of: self.file.fileID),
+      let joined = JoinedWrites(write, self.file.writes, windowByteCount: window, sectorSize: volume.sectorSize),
       let headroom = await self.headroom.taking(window, from: volume),
       let memory = self.parts.core.pacing.memory.reserveLargeCommit()
     else { return nil }

@@ -86,8 +86,8 @@ extension OpenFiles {
       if data.count <= FileWrites.openFileWriteByteCountMax {
         sealed = await self.parts.handles.presealWrite(data, at: offset, of: file)
       }
-      if let offset, attributes == nil, data.count <= FileWrites.openFileWriteByteCountMax {
-        let waiting = WaitingWrite(data, at: offset, sealed: sealed, request.about(file.fileID))
+      let change: ContentChange = .write(data, at: offset, setting: attributes, sealed: sealed)
+      if let waiting = WaitingWrite(change, request.about(file.fileID)) {
         await file.writes.wait(for: former, before: operation, offering: waiting)
         if let outcome = waiting.outcome { return try outcome.get().seen(by: file.caller, file.access) }
       } else {
