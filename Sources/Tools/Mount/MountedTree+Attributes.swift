@@ -24,9 +24,25 @@ extension MountedTree {
     }
   }
 
+  /// Handles the request that the kernel makes before it reads an open file, or seeks to its end. The kernel only needs
+  /// the size and the changes of other machines, so buffered writes need not be stored. `fstat` names no opening.
+  func attributes(of node: FUSENode, through handle: FUSEHandle) async throws -> FUSEReply {
+    guard let opening = self.state.withLock({ $0.files[handle] }), opening.writes.hasWritesOrFailure,
+      let end = await self.waitForWrites(before: opening, reads: 0..<0)
+    else { return try await self.attributes(of: node) }
+    var info: FileInfo = try await self.infoUsingCache(at: node, withoutWritesOf: opening).info
+    try self.requireCurrent(node, info)
+    // Record the stored size first. A second description of the same version does not replace it.
+    self.recordNewVersion(info)
+    info.size = max(info.size, end)
+    await self.notifyKernelOfChanges(in: info, of: node)
+    // The kernel must ask again for `fstat`, to get the times of the stored result.
+    return .attributes(self.attributesForReply(info), validFor: .zero)
+  }
+
   /// Describes the present state of a file, even if it was renamed or has no name.
-  func describe(_ node: FUSENode) async throws -> FileInfo {
-    await self.waitForWrites(node)
+  func describe(_ node: FUSENode, withoutWritesOf writer: Opening? = nil) async throws -> FileInfo {
+    await self.waitForWrites(node, except: writer)
     if let file = self.state.withLock({ $0.nodes.file(node) }),
       let info = self.lostWrites.with({ $0.placeholder(of: file) })
     {

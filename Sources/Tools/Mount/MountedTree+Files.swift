@@ -410,7 +410,15 @@ extension MountedTree {
   // MARK: Contents
 
   func read(_ opening: Opening, at offset: UInt64, count: Int) async throws -> [UInt8] {
-    await self.waitForWrites(opening.file.node)
+    let range: Range<UInt64> = Range(from: offset, count: count)
+    if await self.waitForWrites(before: opening, reads: range) != nil {
+      // The buffered writes may move the end of the file, so the read must not reach it.
+      if range.upperBound < self.state.withLock({ $0.files.latestInfo(opening.file.node)?.size }) ?? 0 {
+        let bytes: [UInt8] = try await opening.reader.read(at: offset, count: count)
+        if bytes.count == count { return bytes }
+      }
+      await opening.writes.waitForWrites()
+    }
     return try await opening.reader.read(at: offset, count: count)
   }
 
@@ -474,6 +482,21 @@ extension MountedTree {
     where opening.writes.hasWritesOrFailure && opening.writes !== writer?.writes {
       await opening.writes.waitForWrites()
     }
+  }
+
+  /// Waits for the writes that a read must see. The reader's own writes to other places may stay buffered. Otherwise, a
+  /// database that reads between its writes would need a commit for each one.
+  ///
+  /// - Returns: the end of the writes that stay buffered; nil for none.
+  func waitForWrites(before reader: Opening, reads range: Range<UInt64>) async -> UInt64? {
+    let node: FUSENode = reader.file.node
+    // All states of a deferred file have version 0, so the reader could not tell when its cache is outdated.
+    guard reader.writes.hasWritesOrFailure, self.state.withLock({ $0.files.latestInfo(node)?.version }) ?? 0 > 0 else {
+      await self.waitForWrites(node)
+      return nil
+    }
+    await self.waitForWrites(node, except: reader)
+    return await reader.writes.waitForWrites(overlapping: range)
   }
 
   /// Returns when all earlier writes of programs are stored or have failed.

@@ -14,13 +14,15 @@ extension MountedTree {
   }
 
   /// Describes a file, from the cache if possible.
-  func infoUsingCache(at node: FUSENode) async throws -> (info: FileInfo, asked: ContinuousClock.Instant) {
-    await self.waitForWrites(node)
+  func infoUsingCache(
+    at node: FUSENode, withoutWritesOf writer: Opening? = nil
+  ) async throws -> (info: FileInfo, asked: ContinuousClock.Instant) {
+    await self.waitForWrites(node, except: writer)
     let asked = ContinuousClock.now
     if let timedLeases, let known = self.state.withLock({ $0.nodes.file(node) }).flatMap(timedLeases.info) {
       return known
     }
-    let info = try await self.describe(node)
+    let info = try await self.describe(node, withoutWritesOf: writer)
     self.timedLeases?.record(info, asked: asked)
     return (info, asked)
   }

@@ -313,7 +313,8 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     case .rename(let name, let directory, let newName, let options):
       return try await self.rename(
         self.entryName(name, in: node), to: self.entryName(newName, in: directory), options, by: thread)
-    case .getattr: return try await self.attributes(of: node)
+    case .getattr(nil): return try await self.attributes(of: node)
+    case .getattr(let handle?): return try await self.attributes(of: node, through: handle)
     case .setattr(let change): return try await self.changeAttributes(node, change, by: thread)
     case .readlink: return .bytes(try await self.readLink(node))
     case .access(let mask): return try await self.checkAccess(node, mask)

@@ -183,6 +183,46 @@ struct MountedTreeTests {
     }
   }
 
+  @Test(
+    "Reads between scattered writes see all of them, and store only those that they need", arguments: Seeds.first(4))
+  func readsBetweenWrites(seed: UInt64) async throws {
+    try await Mounted.run(keepsFiles: false) { mount in
+      var (random, model) = (SeededRandom(seed: seed), [UInt8](repeating: 0, count: 20_000))
+      let file = try await mount.create("f", O_RDWR)
+      let other = try await mount.open(file.node, O_RDONLY)
+      func write(at offset: Int) async throws {
+        let bytes = [UInt8](repeating: UInt8(random.number(1...255)), count: 50)
+        try await mount.write(file, bytes, at: UInt64(offset))
+        model += [UInt8](repeating: 0, count: max(offset + 50 - model.count, 0))
+        model.replaceSubrange(offset..<offset + 50, with: bytes)
+      }
+      func read(_ file: Mounted.File, at offset: Int) async throws {
+        #expect(try await mount.attributes(.getattr(file.handle), of: file.node).size == UInt64(model.count))
+        let reply = await mount.ask(.read(file.handle, offset: UInt64(offset), byteCount: 100, flags: 0), in: file.node)
+        #expect(reply == .bytes(Array(model.dropFirst(offset).prefix(100))))
+      }
+      try await mount.write(file, model, at: 0)
+      try await read(other, at: 0)
+      for offset in [30_000, 5_000, 1_000] {
+        try await write(at: offset)
+        try await read(file, at: 10_000)
+      }
+      #expect(mount.tree.count("file.write") == 1)
+      try await read(file, at: 4_901)
+      #expect(mount.tree.count("file.write") == 4)
+      var offset = 0
+      for _ in 0..<400 {
+        if random.chance(60) {
+          try await write(at: random.number(0...model.count + 3_000))
+        } else {
+          // Sequential reads fill the cache of the opening.
+          offset = random.chance(50) ? offset + 100 : random.number(0...model.count)
+          try await read(random.chance(5) ? other : file, at: offset)
+        }
+      }
+    }
+  }
+
   @Test("Gathered data is stored after a while even if the file stays open")
   func gatheringEnds() async throws {
     try await Mounted.run { mount in

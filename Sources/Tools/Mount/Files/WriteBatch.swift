@@ -45,6 +45,16 @@ struct WriteBatch: Sendable {
   /// Whether the last step cannot grow.
   var isFull: Bool { self.last.isFull }
 
+  /// The offset after the last written byte. Nil if a step overlaps the range, appends, or sets a mode or times.
+  func end(ifOutside range: Range<UInt64>) -> UInt64? {
+    var end: UInt64 = 0
+    for step in self.steps {
+      guard let written = step.plainRange, !written.overlaps(range) else { return nil }
+      if !written.isEmpty { end = max(end, written.upperBound) }
+    }
+    return end
+  }
+
   /// Adds bytes to the last step, or as a new step. Returns false if they need another batch.
   mutating func add(_ bytes: [UInt8], at offset: UInt64?, clearsSetID: Bool, _ budget: Budget) -> Bool {
     let lastByteCount: Int = self.last.bytes.count

@@ -147,6 +147,18 @@ actor WriteQueue {
     await self.waitForSteps(through: self.startedStepCount)
   }
 
+  /// Waits like ``waitForWrites()``, but keeps the buffer if it only has bytes outside this range.
+  ///
+  /// - Returns: the end of the bytes that were kept; nil if all earlier writes are stored or have failed.
+  func waitForWrites(overlapping range: Range<UInt64>) async -> UInt64? {
+    if let end = self.buffer?.end(ifOutside: range) {
+      await self.waitForSteps(through: self.startedStepCount)
+      if self.failure == nil { return end }
+    }
+    await self.waitForWrites()
+    return nil
+  }
+
   /// Waits like ``waitForWrites()``, and throws the error if a write has failed.
   ///
   /// - Parameter forgets: whether to forget the error then. If not, the next call throws it again.
