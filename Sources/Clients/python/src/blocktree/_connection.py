@@ -17,6 +17,7 @@ from ._cancellation import Cancellation
 from ._errors import Error, UncheckedCall, cancelled, from_call, make_error, not_connected
 from ._fork import GUARD
 from ._protocol import is_current, is_harmless, outdated
+from ._timer import Timer
 
 
 class Method(NamedTuple):
@@ -54,6 +55,7 @@ class Connection:
         self.is_abandoned: bool = False
         self._channel: grpc.Channel = channel
         self.node: str = node
+        self.timer: Timer = Timer()
         # A refusal is not cached, so the node serves as soon as it is upgraded.
         self._is_checked: bool = False
         self._methods: dict[Method, Any] = {}
@@ -320,22 +322,15 @@ class Stream:
         self._connection.check_answer(self._call, has_failed=False)
         return answer
 
-    def first(self, timeout: float) -> Any:
-        """Waits for the first answer for a limited time. A timeout of gRPC would limit the whole stream."""
-        is_late = threading.Event()
-
-        def give_up() -> None:
-            is_late.set()
-            self.cancel()
-
-        timer = threading.Timer(min(timeout, threading.TIMEOUT_MAX), give_up)
-        timer.daemon = True
-        timer.start()
+    def next_within(self, timeout: float) -> Any:
+        """Waits for the next answer for a limited time. A timeout of gRPC would limit the whole stream."""
+        if self._connection.is_inherited:
+            return self.next()
+        self._connection.timer.start(timeout, self.cancel)
         try:
             return self.next()
         finally:
-            timer.cancel()
-            if is_late.is_set():
+            if not self._connection.timer.stop(self.cancel):
                 raise make_error("the node did not answer in time", grpc.StatusCode.DEADLINE_EXCEEDED) from None
 
     def cancel(self) -> None:

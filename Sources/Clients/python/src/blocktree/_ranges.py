@@ -61,7 +61,7 @@ class RangeSource:
             request.path = path
             try:
                 call: Stream = Stream(connection, READ, request)
-                return call, call.first(left)
+                return call, call.next_within(left)
             except Error:
                 if request.open_file:
                     raise HandleLost from None

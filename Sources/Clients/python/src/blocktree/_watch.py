@@ -163,7 +163,7 @@ def follow(
         request.path, request.position = asked, position
         stream = Stream(connection, WATCH, request)
         cancellation.on_cancel(stream.cancel)
-        return stream, stream.first(left), asked
+        return stream, stream.next_within(left), asked
 
     try:
         while True:
