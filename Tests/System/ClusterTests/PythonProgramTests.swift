@@ -42,4 +42,16 @@ struct PythonProgramTests {
       #expect(end.status == 0 && end.output == "begun\ncounted to 1000\n", "\(end)")
     }
   }
+
+  @Test("a batch of fsspec creates each file once when the leader is killed")
+  func batch() async throws {
+    try await DaemonCluster.with(3) { cluster in
+      let writing = try Self.start(
+        ["\(Installed.clients)/python/batch_failover.py"], ["BLOCKTREE_PROFILE": cluster.profileDirectory])
+      try #require(await writing.line() == "begun", "\(writing.errors)")
+      await cluster.kill(try await cluster.leader())
+      let end = try await writing.end()
+      #expect(end.status == 0 && end.output == "begun\nstored\n", "\(end)")
+    }
+  }
 }

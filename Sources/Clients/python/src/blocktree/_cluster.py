@@ -8,7 +8,7 @@ import random
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import grpc
 
@@ -105,7 +105,7 @@ class Patience:
 class Session:
     """Numbers operations, so that the cluster applies each only once, even after retries."""
 
-    __slots__ = ("id", "sequence", "last_use", "pid")
+    __slots__ = ("id", "is_unknown", "sequence", "last_use", "pid")
 
     def __init__(self, id: bytes) -> None:
         self.id = id
@@ -113,6 +113,20 @@ class Session:
         # The child of a fork needs its own sessions: it would repeat the numbers of its parent.
         self.pid = os.getpid()
         self.last_use = time.monotonic()
+        #: Whether the cluster has dropped the session.
+        self.is_unknown: bool = False
+
+    def next_id(self) -> OperationId:
+        self.sequence += 1
+        return OperationId(session=self.id, sequence=self.sequence)
+
+
+class Begun(NamedTuple):
+    """A change that has not succeeded in a batch. Its single call keeps the id."""
+
+    cluster: Cluster
+    operation: OperationId
+    may_be_done: bool
 
 
 class Cluster:
@@ -124,6 +138,8 @@ class Cluster:
         self.directory = directory
         #: Seconds between the starts of two dials.
         self.head_start: float = HEAD_START
+        #: Until this time, operations go in single calls, because a batch has not reached the leader.
+        self.next_batch: float = 0.0
         self._memory: Memory | None = memory
         self._dialer: Dialer = dialer or Dialer(profile)
         self._next_lookup: float = 0.0
@@ -175,7 +191,7 @@ class Cluster:
         pause = PAUSE_MIN
         start = time.monotonic()
         first_end, next_check = start + FIRST_PATIENCE, start + ROUTE_CHECK_INTERVAL
-        may_be_done = False
+        may_be_done = patience.is_change and patience.may_be_done
         # The processes that have refused the credential. Their other addresses may lead nowhere.
         refusing: set[str] = set()
         error: Error | None = None
@@ -409,21 +425,25 @@ class Cluster:
         if self._profile.is_anonymous:
             yield None
             return
+        with self.session(patience) as session:
+            yield session.next_id()
+
+    @contextmanager
+    def session(self, patience: Patience) -> Iterator[Session]:
+        """A session that no other thread uses meanwhile."""
         try:
             session = self._sessions.pop()
         except IndexError:
             session = None
         if session is None or session.pid != os.getpid() or time.monotonic() - session.last_use > SESSION_LIFETIME:
             session = Session(self._open_session(patience))
-        session.sequence += 1
         try:
-            yield OperationId(session=session.id, sequence=session.sequence)
+            yield session
         except Error as error:
-            if error.reason == "SESSION_UNKNOWN":
-                session = None
+            session.is_unknown |= error.reason == "SESSION_UNKNOWN"
             raise
         finally:
-            if session:
+            if not session.is_unknown:
                 session.last_use = time.monotonic()
                 self._sessions.append(session)
 

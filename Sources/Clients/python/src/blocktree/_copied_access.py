@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import os
 import stat
+from collections.abc import Callable
 
 import grpc
 
@@ -15,9 +16,11 @@ from .v1 import filesystem_pb2 as fs
 from .v1.types_pb2 import FILE_TYPE_DIRECTORY, Share
 
 
-def copy_mode(domain: Domain, original: fs.FileInfo, target: str) -> int | None:
-    """The mode of a new copy; None for the default. Modes have no effect in a share."""
-    if original.HasField("share_permission") and nearest(domain, target).info.HasField("share_permission"):
+def copy_mode(
+    domain: Domain, original: fs.FileInfo, target: str, find: Callable[[Domain, str], fs.StatResponse] | None = None
+) -> int | None:
+    """The mode of a new copy; None for the default. Modes have no effect in a share. `find` replaces `nearest`."""
+    if original.HasField("share_permission") and (find or nearest)(domain, target).info.HasField("share_permission"):
         return None
     return unshared_mode(original)
 

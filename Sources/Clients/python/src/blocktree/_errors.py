@@ -246,6 +246,12 @@ def from_call(error: grpc.RpcError) -> Error:
     return make_error(message, error.code(), info.reason, dict(info.metadata))
 
 
+def from_failure(failure: Any) -> Error:
+    """Converts the `Failure` of an operation in a session."""
+    code = next((each for each in grpc.StatusCode if each.value[0] == failure.code), grpc.StatusCode.UNKNOWN)
+    return make_error(failure.message, code, failure.reason, dict(failure.metadata))
+
+
 def not_connected(cause: str = "timed out") -> Error:
     """The error for a call that was not sent, by default because the dials have not ended in time."""
     return make_error(cause if cause.startswith(NOT_CONNECTED) else f"{NOT_CONNECTED}: {cause}", grpc.StatusCode.UNAVAILABLE)

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import functools
 import time
@@ -13,7 +14,7 @@ from urllib.parse import unquote
 
 import grpc
 
-from ._cluster import FILES, FIND, Cluster, Patience
+from ._cluster import FILES, FIND, Begun, Cluster, Patience
 from ._connection import Connection, Method
 from ._errors import Error, make_error
 from ._fork import GUARD
@@ -194,6 +195,7 @@ class Router:
         can_cancel: bool = True,
         common: str | None = None,
         process: str = "",
+        begun: Begun | None = None,
     ) -> Answer:
         """Makes a call at the cluster that serves a path.
 
@@ -201,11 +203,14 @@ class Router:
         left, which a transfer does not heed. `common` is the directory above both names, if the call has two.
         `can_cancel` tells whether `send` passes that id to the filesystem service, which can cancel the change.
         `process` is the path of the process to ask first, for a call without a path.
+        `begun` is an earlier attempt of the same change.
         """
         patience = timeout if isinstance(timeout, Patience) else Patience(timeout)
         patience.is_change = changes
         original = path
         cluster = self.cluster_of(process) if path == "" else self.cluster(common or path)
+        if begun and begun.may_be_done:
+            cluster, patience.may_be_done = begun.cluster, True
         # The directories that have redirected the present path, and the number of redirects in all.
         hops: list[str] = []
         hop_count = 0
@@ -226,7 +231,8 @@ class Router:
                     return cluster.call(
                         lambda connection, left: send(connection, path, None, left), patience, is_repeatable, process
                     )
-                with cluster.operation(patience) as operation:
+                kept, begun = begun.operation if begun and begun.cluster is cluster else None, None
+                with contextlib.nullcontext(kept) if kept else cluster.operation(patience) as operation:
                     if operation is not None and is_repeatable and can_cancel:
                         return cluster.call_or_cancel(
                             lambda connection, left: send(connection, path, operation, left),

@@ -161,9 +161,12 @@ class Search:
                     found.update((each.path, each) for each in [top, *self.below(top, depth if recursive else 0)])
         return [found[path] for path in sorted(found)]
 
-    def paths(self, paths: Sequence[str], recursive: bool, maxdepth: int | None, literal: bool = False) -> list[str]:
+    def paths(
+        self, paths: Sequence[str], recursive: bool, maxdepth: int | None, literal: bool = False
+    ) -> dict[str, bool]:
         """Like `expand`, but passes plain names on unexamined unless `recursive` is set. Fails without any result.
 
+        Tells for each path whether it is known to be a directory.
         Without `follows`, the paths are for a removal, and only its own name may select a credential.
         """
         plain: set[str] = {path for path in paths if not recursive and (literal or not glob.has_magic(path))}
@@ -172,4 +175,4 @@ class Search:
             raise not_found(paths[0])
         if not self._follows:
             require_named_credentials(entries, paths)
-        return sorted({path.rstrip("/") or "/" for path in plain} | {entry.path for entry in entries})
+        return {path.rstrip("/") or "/": False for path in plain} | {each.path: each.is_directory for each in entries}

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import grpc
 
-from ._cluster import FILES
+from ._cluster import FILES, Begun
 from ._connection import Connection, Method
 from ._errors import Error, UncheckedCall, from_call
 from ._exposed import ServiceName, has_not_begun
@@ -68,6 +68,8 @@ class FollowingCall:
         credentials: None = None,
         wait_for_ready: bool | None = None,
         compression: grpc.Compression | None = None,
+        *,
+        _begun: Begun | None = None,
     ) -> Any:
         timeout = self._timeout if timeout is None else timeout
         metadata = metadata and tuple(metadata)
@@ -101,7 +103,12 @@ class FollowingCall:
             can_cancel=shape.is_numbered and method.name.startswith(FILES) and not request.HasField("operation"),
             common=common_parent(*paths) if len(paths) == 2 else None,
             process=process_of(request),
+            begun=_begun,
         )
+
+    def resume(self, request: Any, begun: Begun | None) -> Any:
+        """Makes a change that a batch may have begun."""
+        return self(request, _begun=begun)
 
     def _call_exposed(self, name: ServiceName, request: Any, timeout: float, **options: Any) -> Any:
         """Calls an exposed server. The router sees only the errors of attempts that no server has begun."""

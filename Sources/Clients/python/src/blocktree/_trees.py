@@ -62,9 +62,13 @@ class DomainTree:
         ]
 
 
+def file_id(file: fs.FileInfo | fs.DirectoryEntry) -> tuple[int, int]:
+    return file.file_id.generation, file.file_id.inode
+
+
 def domain_entry(path: str, file: fs.FileInfo | fs.DirectoryEntry, info: fs.FileInfo | None) -> Entry:
     is_link: bool = file.type == types.FILE_TYPE_SYMBOLIC_LINK
-    return Entry(path, TYPES.get(file.type, "other"), (file.file_id.generation, file.file_id.inode), is_link, info)
+    return Entry(path, TYPES.get(file.type, "other"), file_id(file), is_link, info)
 
 
 class LocalTree:

@@ -12,7 +12,7 @@ from typing import Any
 import grpc
 
 from ._cancellation import Cancellation
-from ._cluster import FILES, Patience
+from ._cluster import FILES, Begun, Patience
 from ._connection import Connection, Method, Stream
 from ._errors import UNDONE, Error, Unavailable, make_error
 from ._files import PIECE, OpenedFile
@@ -91,9 +91,11 @@ class Upload:
         self._sent: OperationId | None = None
         self._restart_count: int = 0
 
-    def run(self, path: str) -> fs.FileInfo:
+    def run(self, path: str, begun: Begun | None = None) -> fs.FileInfo:
+        if begun and begun.may_be_done:
+            self._sent = begun.operation
         try:
-            return self._router.call(path, self._attempt, self._patience, changes=True)
+            return self._router.call(path, self._attempt, self._patience, changes=True, begun=begun)
         except SourceError as error:
             self._free(CANCEL_TIMEOUT)
             if isinstance(error.cause, Error):

@@ -8,6 +8,8 @@ import datetime
 import functools
 import glob
 import hashlib
+import io
+import itertools
 import os
 import pathlib
 import re
@@ -23,20 +25,25 @@ from fsspec.implementations.local import make_path_posix, trailing_sep
 from fsspec.spec import AbstractFileSystem
 from fsspec.utils import isfilelike, stringify_path
 
+from ._batches import COUNT_MIN
 from ._compressed import adapt_codecs
 from ._copied_access import copy_mode, require_no_more_members, unshared_mode, upload_mode
 from ._domain import Domain, connect, warn_stale
 from ._files import FILE_SIZE_MAX, PIECE, OpenedFile
+from ._fsspec_batches import copy_ahead, pipe_ahead, put_ahead
 from ._fsspec_files import BlocktreeFile as BlocktreeFile
 from ._fsspec_files import BlocktreeTransaction
 from ._listing import Listing
 from ._local_target import local_target
+from ._many_files import ManyFiles, Outcomes, next_change
 from ._move import Move
+from ._node_copy import copy_at_node
 from ._pairs import PathLists, Paths, as_list, copy_pairs, move_pairs, searched_pairs
 from ._pending import PendingFile, PendingText
 from ._search import Search, depth_limit
 from ._source import Source, SourceReader
-from ._trees import DomainTree, Entry, LocalTree, domain_entry
+from ._trees import DomainTree, Entry, LocalTree, file_id
+from ._upload import SMALL, write_header
 from .v1 import filesystem_pb2 as fs
 from .v1.filesystem_pb2_grpc import FilesystemServiceStub
 from .v1.types_pb2 import FILE_TYPE_DIRECTORY
@@ -81,6 +88,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
     The options are those of `blocktree.connect`. With `permanent`, replaced and removed files skip the trash.
 
     The inherited searches hide errors, and take every name with brackets for a pattern. So none of them is used.
+    The methods for one file get the results of batches in `_ahead`, which has one item for each call.
     """
 
     protocol: str = "bt"
@@ -104,6 +112,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
         self._contents: Search = Search(DomainTree(self.domain), follows=True, enters_links=True)
         # Removals and moves change a link itself, and never its target.
         self._names: Search = Search(DomainTree(self.domain), follows=False)
+        self._many: ManyFiles = ManyFiles(self.domain, permanent)
         self._check_domain(domain_id)
         # The inherited methods must refuse URLs of other domains, too, which a class method cannot recognize.
         self.__dict__["_strip_protocol"] = self._path
@@ -217,7 +226,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
         self, path: Any, recursive: bool = False, maxdepth: int | None = None, assume_literal: bool = False, **_: Any
     ) -> list[str]:
         paths: list[str] = self._path(as_list(with_slashes(path, self._path)))
-        return Search(DomainTree(self.domain), follows=True).paths(paths, recursive, maxdepth, assume_literal)
+        return sorted(Search(DomainTree(self.domain), follows=True).paths(paths, recursive, maxdepth, assume_literal))
 
     # Directories
 
@@ -243,8 +252,12 @@ class BlocktreeFileSystem(AbstractFileSystem):
         self.domain.remove(self._path(path), permanent=self._permanent)
 
     def rm(self, path: str | list[str], recursive: bool = False, maxdepth: int | None = None) -> None:
-        for each in reversed(self._names.paths(as_list(with_slashes(path, self._path)), recursive, maxdepth)):
-            self.rm_file(each)
+        selected: dict[str, bool] = self._names.paths(as_list(with_slashes(path, self._path)), recursive, maxdepth)
+        if self._intrans and self.transaction.copies:
+            for each in sorted(selected, reverse=True):
+                self.rm_file(each)
+        else:
+            self._many.remove(selected, has_whole_trees=recursive and maxdepth is None)
 
     def mv(self, path1: Any, path2: Any, recursive: bool = False, maxdepth: int | None = None, **_: Any) -> None:
         """Renames each file or directory atomically. Copies and removes only between clusters."""
@@ -269,7 +282,9 @@ class BlocktreeFileSystem(AbstractFileSystem):
         stat: Callable[[str], fs.FileInfo] = functools.cache(self.domain.stat)
         for directory, receiver in searched_pairs(self._contents, source, pairs):
             require_no_more_members(self.domain, directory, stat(directory), receiver)
-        super().copy(*pairs, on_error=on_error or "raise", **options)
+        sources, targets = map(self._path, pairs)
+        ahead: Outcomes | None = None if self._intrans else copy_ahead(self.domain, self._many, sources, targets)
+        super().copy(*pairs, on_error=on_error or "raise", _ahead=ahead, **options)
 
     def get(
         self,
@@ -281,7 +296,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
         **options: Any,
     ) -> None:
         if isinstance(rpath, list) and isinstance(lpath, list) and len(rpath) == len(lpath):
-            super().get(rpath, lpath, callback=callback, **options)  # The targets can be open files.
+            self._get(rpath, lpath, callback, options)  # The targets can be open files.
             return
         source, target = with_slashes(rpath, self._path), with_slashes(lpath, make_path_posix)
         pairs: PathLists = copy_pairs(self._contents, source, LOCAL, target, recursive, maxdepth)
@@ -289,7 +304,15 @@ class BlocktreeFileSystem(AbstractFileSystem):
             # On Windows, a name of the domain can contain a separator.
             if not pathlib.Path(os.path.abspath(path)).is_relative_to(os.path.abspath(str(target))):
                 raise ValueError(f"cannot copy to {path}, which is outside {target}")
-        super().get(*pairs, callback=callback, **options)
+        self._get(*pairs, callback, options)
+
+    def _get(self, sources: list[str], targets: list[Any], callback: Callback, options: dict[str, Any]) -> None:
+        ahead = None if any(map(isfilelike, targets)) else self._read_ahead(sources, options)
+        super().get(sources, targets, callback=callback, _ahead=ahead, **options)
+
+    def _read_ahead(self, urls: list[str], options: dict[str, Any]) -> Iterator[fs.ReadResponse | None]:
+        """Options can select a range or a compression, which only single reads apply."""
+        return itertools.repeat(None) if options or len(urls) < COUNT_MIN else self._many.read(self._path(urls))
 
     def put(
         self,
@@ -301,9 +324,31 @@ class BlocktreeFileSystem(AbstractFileSystem):
         **options: Any,
     ) -> None:
         source, target = with_slashes(lpath, make_path_posix), with_slashes(rpath, self._path)
-        super().put(
-            *copy_pairs(LOCAL, source, self._contents, target, recursive, maxdepth), callback=callback, **options
-        )
+        sources, targets = copy_pairs(LOCAL, source, self._contents, target, recursive, maxdepth)
+        create: bool = options.get("mode") == "create"
+        ahead: Outcomes | None = None if self._intrans else put_ahead(self._many, sources, self._path(targets), create)
+        super().put(sources, targets, callback=callback, _ahead=ahead, **options)
+
+    def pipe(self, path: Any, value: Any = None, **options: Any) -> None:
+        if isinstance(path, dict) and not self._intrans:
+            create: bool = options.get("mode") == "create"
+            options["_ahead"] = pipe_ahead(self._many, self._path(list(path)), list(path.values()), create)
+        super().pipe(path, value, **options)
+
+    def cat(self, path: Any, recursive: bool = False, on_error: str = "raise", **options: Any) -> Any:
+        paths: list[str] = self.expand_path(path, recursive, **options)
+        if not isinstance(path, list) and len(paths) == 1 and paths[0] == self._path(path):
+            return self.cat_file(paths[0], **options)
+        contents: dict[str, Any] = {}
+        for each, response in zip(paths, self._read_ahead(paths, options), strict=False):
+            try:
+                contents[each] = response.data if response else self.cat_file(each, **options)
+            except Exception as error:
+                if on_error == "raise":
+                    raise
+                if on_error == "return":
+                    contents[each] = error
+        return contents
 
     def _with_parents(self, url: str, create: Callable[[str], Result]) -> Result:
         path = self._path(url)
@@ -375,53 +420,84 @@ class BlocktreeFileSystem(AbstractFileSystem):
         return super().read_text(path, *arguments, reads_all=True, **options)
 
     def get_file(
-        self, rpath: str, lpath: Any = None, callback: Callback = DEFAULT_CALLBACK, outfile: Any = None, **options: Any
+        self,
+        rpath: str,
+        lpath: Any = None,
+        callback: Callback = DEFAULT_CALLBACK,
+        outfile: Any = None,
+        _ahead: Iterator[fs.ReadResponse | None] | None = None,
+        **options: Any,
     ) -> None:
         """Leaves no partial file, which the caches of fsspec would take for the whole one."""
+        response: fs.ReadResponse | None = next(_ahead) if _ahead else None
         if outfile is not None or isfilelike(lpath):
             super().get_file(rpath, lpath, callback, outfile, reads_all=True, **options)
             return
-        original: fs.FileInfo = self.domain.stat(self._path(rpath))
+        original: fs.FileInfo = response.info if response else self.domain.stat(self._path(rpath))
         if original.type == FILE_TYPE_DIRECTORY:
             os.makedirs(lpath, unshared_mode(original) or 0o777, exist_ok=True)
             return
         with (
-            self.open(rpath, "rb", reads_all=True, **options) as source,
+            io.BytesIO(response.data) if response else self.open(rpath, "rb", reads_all=True, **options) as source,
             local_target(os.fsdecode(lpath), unshared_mode(original) or 0o666) as target,
         ):
-            callback.set_size(getattr(source, "size", None))
+            callback.set_size(original.size if response else getattr(source, "size", None))
             while piece := source.read(self.blocksize):
                 callback.relative_update(target.write(piece))
 
-    def pipe_file(self, path: str, value: bytes, mode: str = "overwrite", **_: Any) -> None:
-        self._write(path, value, mode)
+    def pipe_file(
+        self, path: str, value: bytes, mode: str = "overwrite", _ahead: Outcomes | None = None, **_: Any
+    ) -> None:
+        if not next_change(_ahead):
+            self._write(path, value, mode)
 
     def put_file(
-        self, lpath: str, rpath: str, callback: Callback = DEFAULT_CALLBACK, mode: str = "overwrite", **_: Any
+        self,
+        lpath: str,
+        rpath: str,
+        callback: Callback = DEFAULT_CALLBACK,
+        mode: str = "overwrite",
+        _ahead: Outcomes | None = None,
+        **_: Any,
     ) -> None:
-        if os.path.isdir(lpath):
+        if done := next_change(_ahead):
+            callback.set_size(done.byte_count)
+            callback.relative_update(done.byte_count)
+        elif not os.path.isdir(lpath):
+            size = os.path.getsize(lpath)
+            callback.set_size(size)
+            with open(lpath, "rb") as file:
+                self._write(rpath, file, mode, upload_mode(lpath))
+            callback.relative_update(size)
+        elif not _ahead:
             self._copy_directory(self._path(rpath), upload_mode(lpath))
-            return
-        size = os.path.getsize(lpath)
-        callback.set_size(size)
-        with open(lpath, "rb") as file:
-            self._write(rpath, file, mode, upload_mode(lpath))
-        callback.relative_update(size)
 
-    def cp_file(self, path1: str, path2: str, **_: Any) -> None:
+    def cp_file(self, path1: str, path2: str, _ahead: Outcomes | None = None, **_: Any) -> None:
+        if next_change(_ahead):
+            return
         source, target = self._path(path1), self._path(path2)
-        if self.isdir(path1):
-            original: fs.FileInfo = self.domain.stat(source)
+        original: fs.FileInfo = self.domain.stat(source)
+        if original.type == FILE_TYPE_DIRECTORY:
             require_no_more_members(self.domain, source, original, target)
             self._copy_directory(target, copy_mode(self.domain, original, target))
             return
+        if (present := self._names.stat(target, follow=True)) and present.id == file_id(original):
+            raise shutil.SameFileError(f"{path1} and {path2} are the same file")
+        if original.size > SMALL and not self._intrans and self._copy_at_node(source, original, target):
+            return
         with self.domain._download(source) as file:
-            if self.exists(path2) and self.domain.stat(target).file_id == file.info.file_id:
-                raise shutil.SameFileError(f"{path1} and {path2} are the same file")
             self._write(path2, file, "overwrite", copy_mode(self.domain, file.info, target))
             if self._intrans:
-                original_id: tuple[int, int] = domain_entry(source, file.info, file.info).id
-                self.transaction.copies.setdefault(original_id, []).append(self.transaction.files[-1])
+                self.transaction.copies.setdefault(file_id(file.info), []).append(self.transaction.files[-1])
+
+    def _copy_at_node(self, source: str, original: fs.FileInfo, target: str) -> bool:
+        # Without a mode, the copy would get the permissions of its source.
+        mode: int = copy_mode(self.domain, original, target) or 0o644
+        header: fs.WriteHeader = write_header(False, mode, None, self._permanent)
+        header.path = target
+        self.makedirs(self._parent(target), exist_ok=True)
+        request = fs.CopyRequest(source=source, source_token=original.content_token, header=header)
+        return copy_at_node(self.domain._router, self.domain.timeout, request)
 
     def _copy_directory(self, target: str, mode: int | None) -> None:
         if not self.isdir(target):

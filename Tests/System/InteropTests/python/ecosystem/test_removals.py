@@ -28,4 +28,4 @@ def test_trees_and_patterns_with_a_credential_are_refused(path: str, recursive: 
 
 
 def test_a_name_selects_a_credential() -> None:
-    assert Search(TREE, follows=False).paths(["/ann", "/w*"], True, None) == ["/ann", "/work"]
+    assert list(Search(TREE, follows=False).paths(["/ann", "/w*"], True, None)) == ["/ann", "/work"]
