@@ -105,11 +105,14 @@ class ManyFiles:
 
     def make_directories(self, modes: Mapping[str, int | None], files: Iterable[str]) -> None:
         """Makes the missing directories of `modes`, and those above these and above `files`."""
-        wanted: dict[str, int | None] = {**dict.fromkeys(map(parent, itertools.chain(modes, files))), **modes}
+        wanted: dict[str, int | None] = {**dict.fromkeys(map(parent, files)), **modes}
         infos: Iterator[fs.FileInfo | None] = self.stat(list(wanted))
         missing: list[str] = [
             path for path, info in zip(wanted, infos, strict=True) if not info or info.type != FILE_TYPE_DIRECTORY
         ]
+        # Missing parents must not get the mode of a private directory.
+        if private := [path for path in missing if wanted[path] is not None and parent(path) not in wanted]:
+            self.make_directories({}, private)
 
         def change(path: str) -> Change:
             request = fs.MakeDirectoryRequest(path=path, parents=True, exact_mode=wanted[path])

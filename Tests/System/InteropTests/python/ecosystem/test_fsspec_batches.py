@@ -133,10 +133,11 @@ def test_private_files_stay_private(bt, domain, folder, tmp_path):
         path = tmp_path / "a" / name
         path.mkdir() if mode & 0o100 else path.write_bytes(bytes(2 << 20 if name in ("large", "wide") else 1))
         path.chmod(mode)
-    bt.put(tmp_path / "a", f"{folder}/a", recursive=True)
-    bt.copy(f"{folder}/a", f"{folder}/b", recursive=True)
+    bt.put(tmp_path / "a", f"{folder}/new/a", recursive=True)
+    bt.copy(f"{folder}/new/a", f"{folder}/b", recursive=True)
     bt.get(f"{folder}/b", tmp_path / "b", recursive=True)
     is_shared = domain.stat(folder).HasField("share_permission")
+    assert is_shared or domain.stat(f"{folder}/new").mode == 0o755
     for name, mode in modes.items():
         assert is_shared or bt.info(f"{folder}/b/{name}")["mode"] & 0o777 == mode
         assert (tmp_path / "b" / name).stat().st_mode & 0o077 == 0 or (mode & 0o077 and not is_shared)
