@@ -2,6 +2,7 @@
 
 import Foundation
 import Inodes
+import Synchronization
 import TestDomains
 import TestSupport
 import Testing
@@ -112,6 +113,25 @@ struct BackupTreeTests {
       #expect(await self.failure("/old/none", in: tree)?.reason == .notDirectory)
       #expect(await self.failure("/sub", in: tree)?.reason == .isDirectory)
     }
+  }
+
+  @Test("Records that share a signature cost one verification, and a forged one is still refused")
+  func sharedSignatures() async throws {
+    let inodes = Array(UInt64(10)..<30)
+    try self.putRoot(inodes.map { try self.entry("f\($0)", $0, .file, self.key) })
+    for inode in inodes { try self.store.put(inode, .file, [UInt8(inode)], key: self.key) }
+    try self.store.acceptTogether(inodes)
+    self.store.state.withLock { state in
+      let other = state.records[self.store.file(10)]?.acceptance
+      state.records[self.store.file(29)]?.acceptance = other
+    }
+    let tree = self.tree(try await self.stored([TestBackup(of: self.store)])[0])
+    for inode in inodes.dropLast() {
+      #expect(try await tree.readBytes(path("/f\(inode)"), count: 1).bytes == [UInt8(inode)])
+    }
+    // Each record, also the root's, has three parts with signatures of their own.
+    #expect(tree.verified.signatures.count == 3 * 20 + 2)
+    #expect(await self.failure("/f29", in: tree)?.reason == .dataLoss)
   }
 
   @Test("A person who has only the key of a directory must say which one it is, and then reads the files in it")

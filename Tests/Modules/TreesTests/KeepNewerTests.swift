@@ -113,6 +113,13 @@ struct KeepNewerTests {
       return try await self.client.readSymbolicLink(path)
     }
 
+    func readSmallFiles(
+      _ files: [(path: String, size: Int)], sharesStream: Bool
+    ) async -> [Result<FileBytes, any Error>] {
+      do { try self.edit() } catch { Issue.record(error) }
+      return await self.client.readSmallFiles(files, sharesStream: sharesStream)
+    }
+
     func downloadFile(
       _ path: String, toFile destination: String, _ options: LocalWriteOptions, progress: (@Sendable (UInt64) -> Void)?
     ) async throws -> FileInfo {

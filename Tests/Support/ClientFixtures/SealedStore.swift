@@ -145,6 +145,17 @@ final class SealedStore: Sendable {
     }
   }
 
+  /// Accepts records again with one signature, as a commit does.
+  func acceptTogether(_ inodes: [UInt64]) throws {
+    let records = try inodes.map { inode in try #require(self.state.withLock { $0.records[self.file(inode)] }) }
+    let signatures = try self.member.key.sign(records.map(\.acceptanceDigest), purpose: .acceptance)
+    for (record, signature) in zip(records, signatures) {
+      let acceptance = Acceptance(
+        signature: signature, signer: self.member.chain.digest, accepted: try #require(record.acceptance).accepted)
+      self.state.withLock { $0.records[record.fileID]?.acceptance = acceptance }
+    }
+  }
+
   /// Stores a directory.
   func put(
     _ inode: UInt64, entries: [Inodes.DirectoryEntry], key: FileKey, readers: [Reader] = [], served: UInt64? = nil,

@@ -47,7 +47,7 @@ struct FileIDWithKeys: Sendable {
 final class SealedInodeReader: Sendable {
   let client: Client
   private let caller: Profile.Caller
-  private let signers: SignerCache
+  private let verified: SigningCache
   private let verificationCache = Mutex(VerificationCache())
 
   private struct VerificationCache {
@@ -68,7 +68,7 @@ final class SealedInodeReader: Sendable {
     }
     self.client = client
     self.caller = caller
-    self.signers = SignerCache(root: client.core.profile.root)
+    self.verified = SigningCache(root: client.core.profile.root)
   }
 
   // MARK: The start
@@ -151,7 +151,7 @@ final class SealedInodeReader: Sendable {
   private func verifier(forClusterStoring file: FileID, at place: TreePath) async throws -> StoredFileVerifier {
     if let known = self.verificationCache.withLock({ $0.verifiers[file.generation] }) { return known }
     let sectors = try await self.client.sectors(storing: file, at: "\(place)")
-    let verifier = StoredFileVerifier(self.client, sectors, self.signers)
+    let verifier = StoredFileVerifier(self.client, sectors, self.verified)
     self.verificationCache.withLock { $0.verifiers[file.generation] = verifier }
     return verifier
   }

@@ -40,7 +40,7 @@ package struct VerificationReport: Sendable {
 /// the signatures of the record's parts, the integrity tree, and the digest of every encrypted sector.
 package struct StoredFileVerifier: Sendable {
   let sectors: SectorClient
-  private let signers: SignerCache
+  private let verified: SigningCache
 
   /// Number of sectors that are checked together.
   private static let sectorsPerBatch: UInt64 = 4096
@@ -48,13 +48,13 @@ package struct StoredFileVerifier: Sendable {
 
   /// - Parameter sectors: the cluster that stores the files; nil for the cluster of the profile's first process.
   package init(_ client: Client, _ sectors: SectorClient? = nil) {
-    self.init(client, sectors, SignerCache(root: client.core.profile.root))
+    self.init(client, sectors, SigningCache(root: client.core.profile.root))
   }
 
-  /// - Parameter known: chains that were fetched before, for other files.
-  init(_ client: Client, _ sectors: SectorClient?, _ known: SignerCache) {
+  /// - Parameter known: chains and signatures that were verified before, for other files.
+  init(_ client: Client, _ sectors: SectorClient?, _ known: SigningCache) {
     self.sectors = sectors ?? client.sectors
-    self.signers = known
+    self.verified = known
   }
 
   /// Reads a record, and checks only its format.
@@ -85,14 +85,14 @@ package struct StoredFileVerifier: Sendable {
   /// Verifies the signatures of a record, and that a member of the cluster accepted the record.
   ///
   /// - Throws: with the reason ``BlocktreeError/Reason/dataLoss`` if a check fails.
-  func verify(_ record: InodeRecord) async throws { try await self.sectors.verify(record, signers: self.signers) }
+  func verify(_ record: InodeRecord) async throws { try await self.sectors.verify(record, cache: self.verified) }
 
   /// - Parameter progress: called with the number of bytes that were checked since its last call.
   package func verify(
     _ file: FileID, progress: (_ byteCount: UInt64) -> Void = { _ in }
   ) async throws -> VerificationReport {
     var report = VerificationReport(record: try await self.unverifiedRecord(of: file))
-    let outcome: RecordVerifier.Outcome = try await self.sectors.examine(report.record, signers: self.signers)
+    let outcome: RecordVerifier.Outcome = try await self.sectors.examine(report.record, cache: self.verified)
     (report.signers, report.signatureCount) = (outcome.signers, outcome.signatureCount)
     for fault in outcome.faults { report.note(fault.part, fault.problem) }
     if report.record.content.part.sectorCount > 0 { try await self.verifyContent(file, &report, progress) }

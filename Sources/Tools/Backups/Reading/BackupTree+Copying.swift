@@ -22,6 +22,15 @@ extension BackupTree {
     try await self.copy(self.findFile(path), to: .descriptor(descriptor), nil)
   }
 
+  /// The first bytes of a file, at most 1 MiB.
+  package func readBytes(_ path: TreePath, count: Int) async throws -> FileBytes {
+    let found: FoundFile = try await self.findFile(path)
+    let info: BlocktreeClient.FileInfo = BlocktreeClient.FileInfo(found.record)
+    if found.type == .credential { return FileBytes(info: info, bytes: Array(found.record.credential.prefix(count))) }
+    var content: SealedContent = try self.content(of: found)
+    return FileBytes(info: info, bytes: try await content.read(0..<UInt64(count)))
+  }
+
   private func findFile(_ path: TreePath) async throws -> FoundFile {
     let found = try await self.find(path, followsLink: true)
     guard found.type == .file || found.type == .credential else {

@@ -48,7 +48,7 @@ package final class BackupTree: Sendable {
   /// Files and directories that the caller has identified.
   let identified: [TreePath: BlocktreeClient.FileID]
   let state = Mutex(State())
-  private let signers: SignerCache
+  let verified: SigningCache
 
   private static let cachedRecordCountMax = 16_384
   private static let cachedNameCountMax = 1 << 17
@@ -63,7 +63,7 @@ package final class BackupTree: Sendable {
     self.keys = keys
     self.choice = choice
     self.identified = identified
-    self.signers = SignerCache(root: keys.root)
+    self.verified = SigningCache(root: keys.root)
   }
 
   /// The backups that were read so far, by generation.
@@ -201,7 +201,7 @@ package final class BackupTree: Sendable {
           "\(path) is not in the backup \(storage.backup.id) of its cluster; choose a backup from another time",
         metadata: ["path": "\(path)", "file": "\(file)"])
     }
-    try await storage.verify(record, signers: self.signers)
+    try await storage.verify(record, cache: self.verified)
     self.state.withLock { state in
       if state.records.count >= Self.cachedRecordCountMax { state.records = [:] }
       state.records[file] = record

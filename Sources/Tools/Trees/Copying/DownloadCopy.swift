@@ -318,10 +318,9 @@ package struct DownloadCopy: Sendable {
     }
   }
 
-  /// Throws if the copy would replace a file or a symbolic link. Devices and pipes have no content to lose.
-  private static func requireNoFile(at item: Item) async throws {
-    let (local, isNamed) = (item.local, item.isNamed)
-    let kind = try? await LocalFile.onThread { try LocalFile.describe(local, followsLink: isNamed).kind }
+  /// Throws if the copy would replace a file or a symbolic link. Devices and pipes have no content to lose. Blocks.
+  private static func requireNoFile(at local: String, isNamed: Bool) throws {
+    let kind = try? LocalFile.describe(local, followsLink: isNamed).kind
     guard kind == .file || kind == .symbolicLink else { return }
     throw CommandFailure("\(local): the file exists, and was not replaced; choose another name, or use --replace")
   }
@@ -332,7 +331,12 @@ package struct DownloadCopy: Sendable {
   ) async throws {
     let (remote, local) = (item.remote, item.local)
     guard try self.isSelected(item, info) else { return }
-    if !self.replacesFiles, info.type != .directory { try await Self.requireNoFile(at: item) }
+    // A batch checks its files itself, without a switch of threads for each.
+    let isBatched: Bool =
+      info.type == .file && info.size <= CopyLimits.smallFileByteCountMax && info.linkCount == 1 && !item.isLinked
+    if !self.replacesFiles, info.type != .directory, !isBatched || self.selection.isDryRun {
+      try await LocalFile.onThread { [isNamed = item.isNamed] in try Self.requireNoFile(at: local, isNamed: isNamed) }
+    }
     var arrival = LocalWriteOptions(isNamed: item.isNamed, keepsAttributes: self.keepsAttributes, written: self.written)
     if self.selection.isUpdate { arrival.compared = item.compared }
     let file: File = File(remote: remote, local: local, info: info, arrival: arrival)
@@ -405,7 +409,7 @@ package struct DownloadCopy: Sendable {
   }
 
   private func start(_ file: File, _ jobs: inout CopyJobs<File>, _ group: inout CopyJobs<File>.Group) async throws {
-    if file.info.size <= CopyLimits.smallFileByteCountMax, self.source.batchClient != nil {
+    if file.info.size <= CopyLimits.smallFileByteCountMax {
       return try await jobs.add(file, byteCount: file.info.size, to: &group)
     }
     try await jobs.add(to: &group) {
@@ -480,19 +484,13 @@ package struct DownloadCopy: Sendable {
   /// Copies small files with one request each.
   private func copyBatch(_ files: [File], sharesStream: Bool) async throws {
     let files: [File] = try await self.changed(among: files)
-    guard var client = self.source.batchClient else { return }
-    client.batchesOperations = sharesStream && files.count > 1
-    let contents: [Result<FileBytes, any Error>] = await client.onEventLoop { [client] in
-      await files.concurrentResults { file in
-        try await withErrorPath(file.remote.text) {
-          try await client.readBytes(file.remote.text, count: max(1, Int(file.info.size)))
-        }
-      }
-    }
+    let contents: [Result<FileBytes, any Error>] = await self.source.readSmallFiles(
+      files.map { ($0.remote.text, Int($0.info.size)) }, sharesStream: sharesStream)
     let grown: [File] = try await LocalFile.onThread {
       var grown: [File] = []
       for (file, content) in zip(files, contents) {
         do {
+          if !self.replacesFiles { try Self.requireNoFile(at: file.local, isNamed: file.arrival.isDestinationExplicit) }
           if try !self.writeIfComplete(content.get(), to: file) { grown.append(file) }
         } catch {
           try self.skipOrReport(file, error)

@@ -11,8 +11,13 @@ package protocol DownloadSource: Sendable {
 
   func readSymbolicLink(_ path: String) async throws -> String
 
-  /// The client for requests in batches; nil if ``downloadFile(_:toFile:_:progress:)`` is as fast.
+  /// The client for requests in batches; nil for a source that needs no node.
   var batchClient: Client? { get }
+
+  /// Reads small files, each up to its listed size, and returns the results in order.
+  ///
+  /// - Parameter sharesStream: whether the requests may use the client's session stream.
+  func readSmallFiles(_ files: [(path: String, size: Int)], sharesStream: Bool) async -> [Result<FileBytes, any Error>]
 
   func downloadFile(
     _ path: String, toFile destination: String, _ options: LocalWriteOptions,
@@ -28,4 +33,16 @@ extension Client: DownloadSource {
   }
 
   package var batchClient: Client? { self }
+
+  package func readSmallFiles(
+    _ files: [(path: String, size: Int)], sharesStream: Bool
+  ) async -> [Result<FileBytes, any Error>] {
+    var client: Client = self
+    client.batchesOperations = sharesStream && files.count > 1
+    return await client.onEventLoop { [client] in
+      await files.concurrentResults { file in
+        try await withErrorPath(file.path) { try await client.readBytes(file.path, count: max(1, file.size)) }
+      }
+    }
+  }
 }

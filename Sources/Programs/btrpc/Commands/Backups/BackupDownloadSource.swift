@@ -36,6 +36,16 @@ struct BackupDownloadSource: DownloadSource {
 
   var batchClient: Client? { nil }
 
+  func readSmallFiles(
+    _ files: [(path: String, size: Int)], sharesStream: Bool
+  ) async -> [Result<FileBytes, any Error>] {
+    await files.concurrentResults { file in
+      try await withErrorPath(file.path) {
+        try await self.read(file.path) { try await self.tree.readBytes($0, count: file.size) }
+      }
+    }
+  }
+
   func downloadFile(
     _ path: String, toFile destination: String, _ options: LocalWriteOptions,
     progress: (@Sendable (UInt64) -> Void)?
