@@ -52,6 +52,7 @@ package struct WebServer: Sendable {
   /// - Throws: ``ListenFailure``.
   package func run(from start: WebPath = .root, ready: @escaping @Sendable (Addresses) -> Void) async throws {
     let accessGuard = Mutex<AccessGuard?>(nil)
+    let peers: TrustedPeers = TrustedPeers()
     let site = WebSite(
       trees: self.trees, profileDirectory: self.profileDirectory, start: start, isReadOnly: self.isReadOnly,
       jobs: Jobs())
@@ -62,7 +63,7 @@ package struct WebServer: Sendable {
     } against: {
       try await HTTPListener(host: Self.host, port: self.port).run { request, connection in
         let verdict =
-          accessGuard.withLock { $0 }?.authorize(request) { PeerOwner.isTrusted(connection.channel) }
+          accessGuard.withLock { $0 }?.authorize(request) { peers.contains(connection.channel) }
           ?? .refused(.noSession)
         if verdict == .page || verdict == .webDAV { connection.assign(to: AccessGuard.webDAVUser) }
         return await site.answer(request, verdict)

@@ -83,6 +83,17 @@ extension Client {
       UploadSource(once: body))
   }
 
+  /// Replaces an unchanged file by at most 1 MiB, with one message.
+  package func writeBytes(
+    _ bytes: [UInt8], to path: String, replacing former: ReplacedFile, modified: Timestamp?
+  ) async throws -> FileInfo {
+    var request: Blocktree_V1_WriteRequest = .init()
+    request.header = .init(try self.treePath(path), .replace, mode: 0o644, modified: modified)
+    former.apply(to: &request.header)
+    request.data = Data(bytes)
+    return try await self.info(request)
+  }
+
   /// Writes a whole file that can have holes, and replaces an existing file of that name.
   ///
   /// - Parameter expectedByteCount: the size without holes, if it is known.

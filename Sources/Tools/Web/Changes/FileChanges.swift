@@ -21,6 +21,8 @@ struct PlannedWrite: Sendable {
   /// The file to replace.
   let present: FileInfo?
   fileprivate let writing: ChangeCondition.ConditionalWrite
+
+  fileprivate var writeMode: WriteMode { self.writing == .creating ? .create : .replace }
 }
 
 /// Changes files for the page and for WebDAV. Each change looks up its names, and honours conditions and locks.
@@ -67,9 +69,7 @@ struct FileChanges: Sendable {
     defer { self.locks.end(change) }
     let checked: @Sendable (FileWriter) async throws -> Void = { file in
       try await body(file)
-      // During the upload, another client may have taken the name in another form, or locked and read the file.
-      try await self.locks.begin(change)
-      if plan.present == nil { try await self.requireNoOtherForm(change) }
+      try await self.begin(change, of: plan)
     }
     var client: Client = self.client
     client.uploadResumption = resumption
@@ -81,10 +81,29 @@ struct FileChanges: Sendable {
           to: plan.path.text, replacing: former, modified: modified, expectedByteCount: byteCount, checked)
       }
       return try await client.write(
-        to: plan.path.text, plan.writing == .creating ? .create : .replace, mode: mode, modified: modified,
+        to: plan.path.text, plan.writeMode, mode: mode, modified: modified,
         expectedByteCount: byteCount, checked)
     }
     return ChangedFile(path: plan.path, info: info, isNew: plan.present == nil)
+  }
+
+  /// Stores a file of at most 1 MiB with one message, which costs far less than a stream.
+  func write(_ plan: PlannedWrite, modified: Timestamp?, _ bytes: [UInt8]) async throws {
+    let change: DAVLocks.Change = DAVLocks.Change(to: plan.path, changesName: plan.present == nil)
+    defer { self.locks.end(change) }
+    try await self.begin(change, of: plan)
+    _ = try await self.saves.write(at: plan.path, over: plan.present) { mode in
+      if case .replacingUnchanged(let former) = plan.writing {
+        return try await self.client.writeBytes(bytes, to: plan.path.text, replacing: former, modified: modified)
+      }
+      return try await self.client.writeBytes(bytes, to: plan.path.text, plan.writeMode, mode: mode, modified: modified)
+    }
+  }
+
+  /// During the upload, another client may have taken the name in another form, or locked and read the file.
+  private func begin(_ change: DAVLocks.Change, of plan: PlannedWrite) async throws {
+    try await self.locks.begin(change)
+    if plan.present == nil { try await self.requireNoOtherForm(change) }
   }
 
   // MARK: Names

@@ -26,6 +26,8 @@ struct UploadSite: Sendable {
 
   static let prefix: String = "/upload"
   private static let encodedTokenByteCountMax: Int = 12 << 10
+  /// A file up to this size is collected in memory, and written with one message.
+  private static let smallFileByteCountMax: UInt64 = 64 << 10
 
   let site: WebSite
   let path: WebPath
@@ -107,9 +109,14 @@ struct UploadSite: Sendable {
       guard let slot = self.site.transferLimiter.reserveSlot() else { throw UploadFailure.tooManyTransfers }
       return { session in
         defer { withExtendedLifetime(slot) {} }
+        let plan: PlannedWrite = try await changes.planWrite(to: target.path, .replace, if: target.condition)
+        if target.byteCount <= Self.smallFileByteCountMax, session.resumption.checkpoint == .start {
+          var content: [UInt8] = []
+          while let bytes = try await session.next() { content += bytes }
+          return try await changes.write(plan, modified: target.modified, content)
+        }
         _ = try await changes.write(
-          changes.planWrite(to: target.path, .replace, if: target.condition), modified: target.modified,
-          byteCount: target.byteCount, resumption: session.resumption
+          plan, modified: target.modified, byteCount: target.byteCount, resumption: session.resumption
         ) { file in
           while let bytes = try await session.next() { try await file.write(bytes) }
         }
