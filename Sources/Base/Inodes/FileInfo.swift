@@ -44,6 +44,8 @@ package struct FileInfo: Hashable, Sendable {
   package var directoryCount: UInt32?
   /// For a directory: its own trash rule, if it has one. Sealed in the record, like `unix`.
   package var trash: TrashRule?
+  /// Whether a read of the extended attributes would return any. Nil unless the caller may read them.
+  package var hasExtendedAttributes: Bool?
 
   /// Describes a verified record.
   package init(_ record: InodeRecord) {

@@ -502,6 +502,7 @@ extension FileInfo {
       if let unix = self.unix { $0.unix = unix.message }
       if let count = self.directoryCount { $0.directoryCount = count }
       if let trash = self.trash { $0.trash = trash.message }
+      if let hasAny = self.hasExtendedAttributes { $0.hasExtendedAttributes_p = hasAny }
       $0.holeBytes = self.holeBytes
       $0.contentToken = self.contentToken.description
     }

@@ -41,7 +41,9 @@ extension MountedTree {
   }
 
   private func extendedAttributes(of node: FUSENode, by thread: UInt32) async throws -> [String: [UInt8]] {
-    try await self.accessRetryingByPath(of: node, by: thread) { file in
+    let id: FileID? = self.state.withLock { $0.nodes.file(node) }
+    if let id, self.tree.leases?.cachedInfo(of: id)?.hasExtendedAttributes == false { return [:] }
+    return try await self.accessRetryingByPath(of: node, by: thread) { file in
       try await file.extendedAttributes()
     } atPath: { path in
       try await self.tree.extendedAttributes(path)

@@ -381,6 +381,8 @@ struct PermissionModelTests {
             let child = name == "/" ? "/\(entry.name)" : "\(name)/\(entry.name)"
             guard model.nodes[child] != nil else { continue }
             #expect((entry.info != nil) == model.may(0, child, caller), "\(child) is described, \(hint)")
+            let tellsOfAttributes = entry.info?.hasExtendedAttributes != nil
+            #expect(!tellsOfAttributes || model.may(4, child, caller), "\(child) tells of attributes, \(hint)")
           }
         }
       }

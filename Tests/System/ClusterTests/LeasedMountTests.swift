@@ -81,6 +81,26 @@ struct LeasedMountTests {
     }
   }
 
+  @Test("a mount needs no call for a file without extended attributes, and shows new ones at once", .needs("python3"))
+  func extendedAttributes() async throws {
+    try await Mounts.with(members: 1) { mounts in
+      func python(_ code: String) async throws {
+        try await mounts.run(#"python3 -c "import os; here = '$here/file'; \#(code)""#, in: "d")
+      }
+      try await mounts.prepare(["d"])
+      try await mounts.run("chmod 666 file", in: "d")
+      for path in ["here", "'file'"] {
+        try await eventually("the mount answers without asking") {
+          let before = try await mounts.readCountOfProcess(["ReadExtendedAttributes"])
+          try await python("assert not any(os.listxattr(here) for _ in range(10))")
+          return try await mounts.readCountOfProcess(["ReadExtendedAttributes"]) == before
+        }
+        try await python("os.setxattr(\(path), 'user.a', b'1'); assert os.listxattr(here) == ['user.a']")
+        try await python("os.removexattr('file', 'user.a')")
+      }
+    }
+  }
+
   @Test("an open file outlives its removal, and the mount notices changes of the directories above at once")
   func openFileAndDirectoriesAbove() async throws {
     try await Mounts.with(members: 1) { mounts in
@@ -259,10 +279,10 @@ private struct Mounts {
     return counts.reduce(0, +)
   }
 
-  /// The number of Stat and List calls that the first member has answered.
-  func readCountOfProcess() async throws -> Double {
+  /// The number of these calls that the first member has answered.
+  func readCountOfProcess(_ methods: [String] = ["Stat", "List"]) async throws -> Double {
     var count = 0.0
-    for method in ["Stat", "List"] {
+    for method in methods {
       count += try await self.cluster.metric(
         "blocktree_calls_total", of: 0, ["method": "blocktree.v1.FilesystemService/\(method)"])
     }

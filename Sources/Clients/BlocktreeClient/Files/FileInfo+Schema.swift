@@ -80,6 +80,7 @@ extension FileInfo {
       isCutOff: message.isCutOff, unix: message.hasUnix ? UnixAttributes(message.unix) : nil,
       trash: message.hasTrash ? TrashRule(message.trash) : nil)
     self.isHeld = message.isHeld
+    self.hasExtendedAttributes = message.hasHasExtendedAttributes_p ? message.hasExtendedAttributes_p : nil
     self.share = message.hasShare ? FolderShare(message.share) : nil
     self.directoryCount = message.hasDirectoryCount ? message.directoryCount : nil
     self.holeByteCount = min(message.holeBytes, message.storedBytes)

@@ -148,6 +148,20 @@ public struct FileInfo: Hashable, Sendable {
   public var directoryCount: UInt32?
   /// For a directory: the trash rule for files removed from it, if its owner has set one.
   public var trash: TrashRule?
+  /// Whether the file has extended attributes; nil if that is unknown. Only `stat` and listings tell, and only if the
+  /// caller may read the file. Comparisons ignore this value, so that all descriptions of a version are equal.
+  public var hasExtendedAttributes: Bool? {
+    get { self.attributesHint.value }
+    set { self.attributesHint.value = newValue }
+  }
+  private var attributesHint: Hint = Hint()
+
+  private struct Hint: Hashable, Sendable {
+    var value: Bool?
+
+    static func == (_: Hint, _: Hint) -> Bool { true }
+    func hash(into hasher: inout Hasher) {}
+  }
 
   public init(
     id: FileID, type: FileType, size: UInt64, version: UInt64, linkCount: UInt32, mode: FileMode, owner: String,

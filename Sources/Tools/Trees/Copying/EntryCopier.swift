@@ -62,7 +62,7 @@ struct EntryCopier: Sendable {
       if let rule = info.trash {
         try await self.client.setAttributes(destination.text, AttributeChanges(trash: rule), followsLink: false)
       }
-      let copy: FileInfo = try await self.copyExtendedAttributes(of: source, to: made, at: destination)
+      let copy: FileInfo = try await self.copyExtendedAttributes(of: source, info, to: made, at: destination)
       return try await self.setMissingAttributes(copy, at: destination, like: info)
     }
   }
@@ -134,7 +134,7 @@ struct EntryCopier: Sendable {
       copy = try await self.copyContent(source, info, to: destination)
     }
     return try await self.setMissingAttributes(
-      try await self.copyExtendedAttributes(of: source, to: copy, at: destination), at: destination, like: info)
+      try await self.copyExtendedAttributes(of: source, info, to: copy, at: destination), at: destination, like: info)
   }
 
   /// Copies content without transferring it; nil if this client must transfer it.
@@ -238,9 +238,12 @@ struct EntryCopier: Sendable {
   ///
   /// - Returns: the copy after the changes.
   private func copyExtendedAttributes(
-    of source: RemotePath, to copy: FileInfo, at path: RemotePath
+    of source: RemotePath, _ info: FileInfo, to copy: FileInfo, at path: RemotePath
   ) async throws -> FileInfo {
-    if copy.linkCount == 0 { return copy }
+    // A move must not lose an attribute that is newer than the description. Its removal notices a new version of a
+    // file, but not of a directory, and tolerates one in a share.
+    let needsPresentAttributes: Bool = self.isMove && (info.type == .directory || info.sharePermission != nil)
+    if copy.linkCount == 0 || info.hasExtendedAttributes == false && !needsPresentAttributes { return copy }
     let attributes: [String: [UInt8]]
     do {
       attributes = try await self.client.extendedAttributes(source.text, followsLink: false)

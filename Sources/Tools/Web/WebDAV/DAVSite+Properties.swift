@@ -115,7 +115,7 @@ extension DAVSite {
     let locks = self.site.locks.covering(path)
     var stored: [XMLElement.Name: String] = [:]
     var missingStatus: HTTPResponse.Status = .notFound
-    if propertyRequest.needsStored, info.type == .file || info.type == .directory {
+    if info.hasExtendedAttributes != false, propertyRequest.needsStored, info.type == .file || info.type == .directory {
       var attributes: [String: [UInt8]] = [:]
       do { attributes = try await self.client.extendedAttributes(path.text) } catch let error as BlocktreeError {
         // If the caller may not read the stored properties, the file has none for it.

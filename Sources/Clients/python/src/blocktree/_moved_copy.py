@@ -53,7 +53,7 @@ class MovedCopy:
                     self._domain.write(path, file, create=True, mode=0o600)
         for (entry, info), path in zip(reversed(self._originals), reversed(self._copies), strict=True):
             if not entry.is_link:
-                self._copy_extended_attributes(entry.path, path)
+                self._copy_extended_attributes(entry, info, path)
                 self._set_attributes(path, info)
             elif not self._leaves_shares(info):
                 # Only the owner of / may give files away.
@@ -86,8 +86,12 @@ class MovedCopy:
     def _leaves_shares(self, original: fs.FileInfo) -> bool:
         return original.HasField("share_permission") and not self._is_in_share
 
-    def _copy_extended_attributes(self, source: str, path: str) -> None:
-        listed: Any = self._files.ReadExtendedAttributes(fs.ReadExtendedAttributesRequest(path=source))
+    def _copy_extended_attributes(self, source: Entry, info: fs.FileInfo, path: str) -> None:
+        has_none: bool = info.HasField("has_extended_attributes") and not info.has_extended_attributes
+        # The removal notices a later change of a file, but not of a directory, and tolerates one in a share.
+        if has_none and not source.is_directory and not info.HasField("share_permission"):
+            return
+        listed: Any = self._files.ReadExtendedAttributes(fs.ReadExtendedAttributesRequest(path=source.path))
         for attribute in listed.attributes:
             self._files.ChangeExtendedAttribute(
                 fs.ChangeExtendedAttributeRequest(

@@ -583,7 +583,8 @@ extension Filesystem {
   {
     let place = try await self.resolveExistingFile(path, for: caller, follow: follow)
     try self.requirePermission([], of: place.known.record, at: place.place, for: caller)
-    var info = self.info(of: place.known.record, key: place.state.key)
+    let isReadable: Bool = self.permits(.read, of: place.known.record, at: place.place, for: caller)
+    var info = self.info(of: place.known.record, key: place.state.key, isReadable: isReadable && !place.isStale)
     info.isStale = place.isStale
     return info.seen(by: caller, place.place.access)
   }

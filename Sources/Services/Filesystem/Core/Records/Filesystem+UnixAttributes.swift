@@ -10,17 +10,23 @@ extension Filesystem {
   /// Describes a file. Includes the encrypted attributes if this process can decrypt them: those for Unix machines, and
   /// a directory's rule for removed files.
   ///
-  /// - Parameter key: the file's key; nil to use the one that it was last looked up with.
-  func info(of record: InodeRecord, key: FileKey? = nil) -> FileInfo {
+  /// - Parameters:
+  ///   - key: the file's key; nil to use the one that it was last looked up with.
+  ///   - isReadable: whether the caller may read the file, and so may know whether it has extended attributes.
+  func info(of record: InodeRecord, key: FileKey? = nil, isReadable: Bool = false) -> FileInfo {
     var info = FileInfo(record)
     let part = record.attributes.part
-    if part.extendedAttributes.isEmpty { return info }
+    if part.extendedAttributes.isEmpty {
+      if isReadable { info.hasExtendedAttributes = false }
+      return info
+    }
     guard let key = key ?? self.inodes.key(of: record.fileID) else { return info }
     let cipher = SectorCipher(key: key, contentID: record.content.part.stableContentID)
     // Decryption fails if the file has just got another key, or was created by an earlier attempt of this operation.
     // The description lacks these attributes then, and a caller that needs them must read the file again.
     let attributes = try? ExtendedAttributes(opening: part.extendedAttributes, with: cipher)
     info.unix = attributes?.unix
+    if isReadable { info.hasExtendedAttributes = attributes.map { !$0.valuesByFullName.isEmpty } }
     info.trash = attributes?.trash?.applying(to: record, in: self.home)
     return info
   }

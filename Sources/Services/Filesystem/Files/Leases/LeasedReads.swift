@@ -56,7 +56,11 @@ struct LeasedReads: Sendable {
         grant = await self.grant(lease, for: read)
       }
       guard record != nil || grant != nil else { throw .notFound }
-      return (record.map { self.core.info(of: $0, key: place.found?.state.key).seen(by: caller, place.access) }, grant)
+      let info: FileInfo? = record.map {
+        self.core.info(
+          of: $0, key: place.found?.state.key, isReadable: self.core.permits(.read, of: $0, at: place, for: caller))
+      }
+      return (info?.seen(by: caller, place.access), grant)
     }
   }
 

@@ -63,9 +63,13 @@ struct EntryDescriber: Sendable {
         // Add a description only if the caller could get it with `stat`.
         let isShown: Bool = self.access.isOpen || self.holdsKey && entry.key != nil
         switch description {
-        case .info(let info):
+        case .info(var info):
           if let share = info.share {
             self.access = await StandIn(self.core, for: self.caller).applied(to: self.access, meeting: share)
+          }
+          // Items in the trash have further rules for reading.
+          if self.trash != nil || !self.access.permits(.read, by: info, for: self.caller) {
+            info.hasExtendedAttributes = nil
           }
           // In a directory that the caller only passes, the entries were filtered.
           if isShown || self.access.onlyPasses || self.access.reveals(info, to: self.caller) {
@@ -92,11 +96,11 @@ struct EntryDescriber: Sendable {
           let state: InodeState = self.core.inodes.state(entry.fileID, type: entry.type, key: key)
           _ = try await self.core.version(of: state, with: record, isVerified: true)
         }
-        return .info(self.core.info(of: record, key: key))
+        return .info(self.core.info(of: record, key: key, isReadable: true))
       }
       let state: InodeState = try await self.core.state(of: entry)
       if let known = try await self.core.newestVersion(state) {
-        return .info(self.core.info(of: known.record, key: state.key))
+        return .info(self.core.info(of: known.record, key: state.key, isReadable: true))
       }
       try await self.core.requireEntryRemoved(entry, from: self.directory)
       return nil

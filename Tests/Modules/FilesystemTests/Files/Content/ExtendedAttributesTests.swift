@@ -73,6 +73,31 @@ struct ExtendedAttributesTests {
     }
   }
 
+  @Test("Descriptions tell only the readers of a file whether it has attributes, and ignore the service's own")
+  func presence() async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      let (owner, ann) = (InProcessDomain.owner, CallerIdentity.principal(path("/ann")))
+      func expect(_ expected: Bool?, for caller: CallerIdentity, line: Int = #line) async throws {
+        let info = try await filesystem.stat(path("/file"), follow: true, for: caller)
+        let page = try await filesystem.list(path("/"), after: [], count: 100, withInfo: true, for: caller)
+        let listed = try #require(page.entries.first { $0.fileID == info.fileID }?.info)
+        #expect([info, listed].map(\.hasExtendedAttributes) == [expected, expected], "line \(line)")
+      }
+      try await filesystem.put("/file", [1], mode: 0o600)
+      try await expect(false, for: owner)
+      try await expect(nil, for: ann)
+      var change = AttributeChange()
+      change.unix = UnixAttributes(uid: 5)
+      _ = try await filesystem.setAttributes(path("/file"), follow: true, change, filesystem.asOwner)
+      try await expect(false, for: owner)
+      try await Self.change(filesystem, "/file", "user.note", .set([]))
+      try await expect(true, for: owner)
+      try await expect(nil, for: ann)
+      try await Self.change(filesystem, "/file", "user.note", .remove)
+      try await expect(false, for: owner)
+    }
+  }
+
   @Test("Attribute names begin with \"user.\", and all attributes share 16 KiB")
   func limits() async throws {
     try await InProcessDomain.withFilesystem { _, filesystem in

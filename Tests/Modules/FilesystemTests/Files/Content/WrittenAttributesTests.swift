@@ -48,7 +48,9 @@ struct WrittenAttributesTests {
       #expect(info.version == before.version.next && info.size == 6)
       #expect(info.rules.mode == Mode(truncating: 0o600))
       #expect(info.accessed == -5 && info.modified == FileTime(sinceEpoch: Int128(Int64.max) + 9))
-      #expect(try await filesystem.stat(path("/file"), follow: true, for: InProcessDomain.owner) == info)
+      var present = try await filesystem.stat(path("/file"), follow: true, for: InProcessDomain.owner)
+      present.hasExtendedAttributes = nil
+      #expect(present == info)
 
       // Also without data.
       let empty = try await process.files.write(
