@@ -3,7 +3,6 @@
 package blocktree
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"io/fs"
@@ -112,14 +111,35 @@ func (l *Listing) Err() error { return l.err }
 // ReadFile returns the content of a file. Use [Client.Open] or [Client.Download] for large ones, and [Client.ReadFiles]
 // to get the content token, too.
 func (c *Client) ReadFile(ctx context.Context, path string) ([]byte, error) {
-	file := &File{client: c, ctx: ctx, path: path, class: shortCall}
-	if err := file.request(); err != nil {
+	file, err := c.open(ctx, path, shortCall)
+	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	var content bytes.Buffer
-	_, err := content.ReadFrom(file)
-	return content.Bytes(), err
+	content := &contentBuffer{size: file.info.message.Size, data: []byte{}}
+	_, err = file.WriteTo(content)
+	return content.data, err
+}
+
+// A contentBuffer collects a file whose size a node has announced. It allocates at most 8/7 of that size.
+type contentBuffer struct {
+	size uint64
+	data []byte
+}
+
+// trustedSizeMax is the most that a contentBuffer allocates on a node's word alone.
+const trustedSizeMax = 256 << 20
+
+func (b *contentBuffer) Write(data []byte) (int, error) {
+	if needed := uint64(len(b.data) + len(data)); needed > uint64(cap(b.data)) && needed <= b.size {
+		capacity := b.size
+		for capacity > trustedSizeMax && capacity/8 >= needed {
+			capacity /= 8
+		}
+		b.data = append(make([]byte, 0, capacity), b.data...)
+	}
+	b.data = append(b.data, data...)
+	return len(data), nil
 }
 
 // Download writes the content of a file to a writer, without holding it in memory.

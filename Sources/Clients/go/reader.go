@@ -11,8 +11,15 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// stallCountMax is how often a file is requested again without one more byte.
-const stallCountMax = 10
+const (
+	// stallCountMax is how often a file is requested again without one more byte.
+	stallCountMax = 10
+	// runByteCountMax is the length of a run after which the rest of the file is requested. It is the largest window of
+	// grpc-go, so a node cannot send more unwanted bytes than the run has.
+	runByteCountMax = 16 << 20
+	// wholeRest is the length that requests all remaining bytes.
+	wholeRest = 0
+)
 
 // File is a file that is being read. All bytes are from the same version of the file, even if it is replaced meanwhile.
 // Its methods must not be called at the same time, except for ReadAt.
@@ -22,20 +29,23 @@ type File struct {
 	path   string
 	info   *FileInfo
 	class  callClass
-	// The offset at which the transfer stops; 0 for the end of the file.
-	end uint64
 	// The offset of the next Read.
-	offset   int64
+	offset   uint64
 	isClosed bool
 
+	// Both are nil between transfers.
 	stream blocktreev1.FilesystemService_ReadClient
 	cancel context.CancelFunc
-	// The last received piece, and its unread part.
-	piece, data []byte
-	// Where in the file the next data begin that are received.
-	position   uint64
+	// The offset at which the transfer stops; 0 for the end of the file.
+	end uint64
+	// The last received bytes, and the offset after them.
+	chunk    chunk
+	position uint64
+	// The offset at which the current run of consecutive reads began.
+	runStart   uint64
 	stallCount int
-	err        error
+	// Why no bytes follow the position.
+	err error
 }
 
 // Open opens a file for reading. If the process that sends it stops, the next one goes on from there. If the file has
@@ -43,69 +53,149 @@ type File struct {
 //
 // The context counts until the file is closed.
 func (c *Client) Open(ctx context.Context, path string) (*File, error) {
-	file := &File{client: c, ctx: ctx, path: path, class: longCall}
+	return c.open(ctx, path, longCall)
+}
+
+// open requests the whole file, because only a running transfer keeps its version readable after a change.
+func (c *Client) open(ctx context.Context, path string, class callClass) (*File, error) {
+	file := &File{client: c, ctx: ctx, path: path, class: class}
 	if err := file.request(); err != nil {
 		return nil, err
 	}
 	return file, nil
 }
 
-// request has a process send the rest of the file.
+// request begins a transfer from the position to the end, and receives its first chunk.
 func (f *File) request() error {
 	ctx, cancel := context.WithCancel(f.ctx)
+	f.cancel = cancel
 	operation := operation{path: f.path, subject: f.path, isRepeatable: true, class: f.class}
 	err := f.client.perform(ctx, operation, func(a *attempt) error {
 		request := &blocktreev1.ReadRequest{Path: a.path, Offset: f.position}
 		if f.end > f.position {
 			request.Length = f.end - f.position
 		}
-		stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Read(ctx, request, checkedByAnswer{})
+		var err error
+		f.stream, err = blocktreev1.NewFilesystemServiceClient(a.ClientConn).Read(ctx, request, checkedByAnswer{})
 		if err != nil {
 			return err
 		}
 		a.isSent = true
-		first, err := stream.Recv()
-		if err == io.EOF {
+		if err := f.stream.RecvMsg(&f.chunk); err == io.EOF {
 			return malformed("info")
 		} else if err != nil {
 			return err
 		}
-		f.stream = stream
-		return f.begin(first)
+		return f.checkVersion()
 	})
 	if err != nil {
-		cancel()
+		// The chunk may be from another version.
+		f.abandon()
 		return err
 	}
-	f.cancel = cancel
+	f.accept()
 	return nil
 }
 
-// begin takes the first answer, which describes the file.
-func (f *File) begin(first *blocktreev1.ReadResponse) error {
-	info, err := newFileInfo(f.path, first.Info)
+// checkVersion compares the description in a transfer's first chunk with that of the first transfer.
+func (f *File) checkVersion() error {
+	info, err := newFileInfo(f.path, f.chunk.info)
 	if err != nil {
 		return err
 	}
-	if f.info != nil && info.ContentToken() != f.info.ContentToken() {
+	if f.info == nil {
+		f.info = info
+	} else if info.ContentToken() != f.info.ContentToken() {
 		return &Error{
 			Code: codes.Aborted, Reason: reasonConflict, Message: "the file changed while it was being read: read it again",
 			Metadata: map[string]string{"path": f.path},
 		}
 	}
-	if f.info == nil {
-		f.info = info
-	}
-	f.receive(first.Data)
 	return nil
 }
 
-func (f *File) receive(data []byte) {
-	f.piece, f.data = data, data
-	f.position += uint64(len(data))
-	if len(data) > 0 {
+// accept moves the position past a new chunk.
+func (f *File) accept() {
+	f.position += uint64(len(f.chunk.data))
+	if len(f.chunk.data) > 0 {
 		f.stallCount = 0
 	}
+	if f.end != 0 && f.position >= f.end {
+		// Wait for the status: a node closes a connection that cancels too many calls.
+		_, _ = f.stream.Recv()
+		f.stop()
+	}
+}
+
+// stop ends the transfer, if there is one.
+func (f *File) stop() {
+	if f.cancel != nil {
+		f.cancel()
+	}
+	f.stream, f.cancel = nil, nil
+}
+
+// abandon ends the transfer, and discards the chunk.
+func (f *File) abandon() {
+	f.stop()
+	f.chunk.Reset()
+}
+
+// requestRange begins a transfer of the wanted bytes, and of as many more as the run has. So scattered reads fetch only
+// their own bytes, and a run needs few requests.
+func (f *File) requestRange(wanted int) error {
+	size, run := f.info.message.Size, f.position-f.runStart
+	if f.position >= size {
+		return io.EOF
+	}
+	if f.end = f.position + run + uint64(wanted); f.end > size || wanted == wholeRest || run >= runByteCountMax {
+		f.end = size
+	}
+	return f.request()
+}
+
+// receive waits for the transfer's next chunk, and resumes the transfer after a transient error.
+func (f *File) receive() error {
+	err := f.stream.RecvMsg(&f.chunk)
+	if err == nil {
+		f.accept()
+		return nil
+	} else if err == io.EOF && f.position >= f.info.message.Size {
+		f.stop()
+		return io.EOF
+	}
+	f.abandon()
+	if err == io.EOF {
+		return malformed("data")
+	}
+	failure := newError(err)
+	failure.subject = f.path
+	if !failure.isTransient() || f.stallCount >= stallCountMax {
+		return failure
+	}
+	f.stallCount++
+	return f.request()
+}
+
+// peek returns at least one byte from the offset on, or an error. The bytes are valid until the next call.
+func (f *File) peek(wanted int) ([]byte, error) {
+	if f.isClosed {
+		return nil, newClosedFileError()
+	}
+	if f.offset > f.position || f.position-f.offset > uint64(len(f.chunk.data)) {
+		f.abandon()
+		f.position, f.runStart, f.err = f.offset, f.offset, nil
+	}
+	for f.offset == f.position {
+		if f.err != nil {
+			return nil, f.err
+		} else if f.stream == nil {
+			f.err = f.requestRange(wanted)
+		} else {
+			f.err = f.receive()
+		}
+	}
+	return f.chunk.data[len(f.chunk.data)-int(f.position-f.offset):], nil
 }
 
 // Stat describes the file as it is read.
@@ -113,48 +203,37 @@ func (f *File) Stat() (*FileInfo, error) { return f.info, nil }
 
 // Read reads the next bytes.
 func (f *File) Read(buffer []byte) (int, error) {
-	if f.isClosed {
-		return 0, newClosedFileError()
+	if len(buffer) == 0 && !f.isClosed {
+		return 0, nil
 	}
-	left := int64(f.position) - f.offset
-	if 0 <= left && left <= int64(len(f.piece)) && (f.err == nil || f.err == io.EOF) {
-		f.data = f.piece[len(f.piece)-int(left):]
-	} else if left != int64(len(f.data)) {
-		f.cancel()
-		f.position, f.piece, f.data = uint64(f.offset), nil, nil
-		if f.err = io.EOF; f.offset < f.info.Size() {
-			f.err = f.request()
-		}
-	}
-	for len(f.data) == 0 && f.err == nil && len(buffer) > 0 {
-		answer, err := f.stream.Recv()
-		if err == nil {
-			f.receive(answer.Data)
-			continue
-		}
-		f.cancel()
-		failure := newError(err)
-		failure.subject = f.path
-		if err == io.EOF {
-			f.err = io.EOF
-		} else if !failure.isTransient() || f.stallCount >= stallCountMax {
-			f.err = failure
-		} else {
-			f.stallCount++
-			f.err = f.request()
-		}
-	}
-	count := copy(buffer, f.data)
-	f.data = f.data[count:]
-	f.offset += int64(count)
-	if count == 0 && len(buffer) > 0 {
-		return 0, f.err
-	}
-	return count, nil
+	data, err := f.peek(len(buffer))
+	count := copy(buffer, data)
+	f.offset += uint64(count)
+	return count, err
 }
 
-// Seek sets the offset of the next Read. Outside the last received piece, Read requests the file again, and fails with
-// the reason CONFLICT if it has changed.
+// WriteTo writes the rest of the file, with at most one further request unless a node fails. [io.Copy] calls it.
+func (f *File) WriteTo(target io.Writer) (total int64, err error) {
+	for {
+		data, err := f.peek(wholeRest)
+		if err == io.EOF {
+			return total, nil
+		} else if err != nil {
+			return total, err
+		}
+		count, err := target.Write(data)
+		f.offset += uint64(count)
+		total += int64(count)
+		if err != nil {
+			return total, err
+		} else if count < len(data) {
+			return total, io.ErrShortWrite
+		}
+	}
+}
+
+// Seek sets the offset of the next Read. Outside the last received chunk, Read then requests ranges that grow while it
+// reads on. Each request fails with the reason CONFLICT if the file has changed.
 func (f *File) Seek(offset int64, whence int) (int64, error) {
 	if f.isClosed {
 		return 0, newClosedFileError()
@@ -162,7 +241,7 @@ func (f *File) Seek(offset int64, whence int) (int64, error) {
 	switch whence {
 	case io.SeekStart:
 	case io.SeekCurrent:
-		offset += f.offset
+		offset += int64(f.offset)
 	case io.SeekEnd:
 		offset += f.info.Size()
 	default:
@@ -171,7 +250,7 @@ func (f *File) Seek(offset int64, whence int) (int64, error) {
 	if offset < 0 {
 		return 0, newInvalidError("the offset is negative")
 	}
-	f.offset = offset
+	f.offset = uint64(offset)
 	return offset, nil
 }
 
@@ -182,17 +261,11 @@ func (f *File) ReadAt(buffer []byte, offset int64) (int, error) {
 		return 0, newClosedFileError()
 	case offset < 0:
 		return 0, newInvalidError("the offset is negative")
-	case len(buffer) == 0:
-		return 0, nil
-	case offset >= f.info.Size():
-		return 0, io.EOF
 	}
+	start := uint64(offset)
 	part := &File{
 		client: f.client, ctx: f.ctx, path: f.path, info: f.info, class: shortCall,
-		offset: offset, position: uint64(offset), end: uint64(offset) + uint64(len(buffer)),
-	}
-	if err := part.request(); err != nil {
-		return 0, err
+		offset: start, position: start, runStart: start,
 	}
 	defer part.Close()
 	count, err := io.ReadFull(part, buffer)
@@ -204,7 +277,7 @@ func (f *File) ReadAt(buffer []byte, offset int64) (int, error) {
 
 // Close ends the transfer. Reading afterwards fails.
 func (f *File) Close() error {
-	f.cancel()
+	f.stop()
 	f.isClosed = true
 	return nil
 }
