@@ -4,10 +4,19 @@ package blocktree
 
 import (
 	"path"
+	"strings"
 
 	"example.org/blocktree/blocktreev1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
+)
+
+const (
+	// rereadCountMax is how many earlier paths a read fetches again without first trying to do without them.
+	rereadCountMax = 3
+	// The limits of ReadFiles. They apply to all reads of a transaction together, which may have to be fetched again.
+	snapshotFileCountMax = 1000
+	snapshotByteCountMax = 2 << 20
 )
 
 // ReadFile returns the content of a file. If the file is absent, the error is [fs.ErrNotExist], and the commit requires
@@ -28,9 +37,9 @@ func (t *Transaction) ReadFile(path string) ([]byte, error) {
 	return nil, failure.setPath(t.directory, path)
 }
 
-// ReadFiles is [Client.ReadFiles], as of the same moment as the transaction's earlier reads. If one of their files has
-// changed, it fails with the reason FILE_CHANGED, and so does the commit. It fetches those files again, so one call for
-// all files is fastest. A transaction cannot read a path after a step for that path.
+// ReadFiles is [Client.ReadFiles], as of the same moment as the transaction's earlier reads. If it finds that one of
+// their files has changed, it fails with the reason FILE_CHANGED, and so does the commit. It may fetch those files
+// again, so one call for all files is fastest. A transaction cannot read a path after a step for that path.
 func (t *Transaction) ReadFiles(paths ...string) (*Snapshot, error) {
 	isWanted := func(name string) bool {
 		return len(filter(paths, func(wanted string) bool { return path.Clean(wanted) == name })) > 0
@@ -38,7 +47,7 @@ func (t *Transaction) ReadFiles(paths ...string) (*Snapshot, error) {
 	if err := t.checkReadable(isWanted); err != nil {
 		return nil, err
 	}
-	snapshot, err := t.reread(paths)
+	snapshot, err := t.readFurther(paths)
 	if err != nil {
 		return nil, t.explain(err)
 	}
@@ -95,6 +104,20 @@ func (t *Transaction) checkReadable(isWanted func(cleanPath string) bool) error 
 	return nil
 }
 
+// readFurther reads paths as of the same moment as the earlier ones, and fetches those again only if necessary.
+func (t *Transaction) readFurther(paths []string) (*Snapshot, error) {
+	if t.reads.mayExtend(paths) {
+		snapshot, err := t.client.ReadFiles(t.ctx, t.directory, paths...)
+		if err != nil {
+			return nil, err
+		} else if t.reads.isExtendedBy(snapshot) {
+			return snapshot, t.note(paths, snapshot)
+		}
+		t.reads.hasMissed = true
+	}
+	return t.reread(paths)
+}
+
 // reread reads all earlier paths together with further ones, and fails if an earlier one has changed.
 func (t *Transaction) reread(further []string) (*Snapshot, error) {
 	paths := append(filter(t.reads.paths, func(name string) bool { return !contains(further, name) }), further...)
@@ -102,6 +125,7 @@ func (t *Transaction) reread(further []string) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.reads.directoryToken = snapshot.DirectoryToken
 	return snapshot, t.note(paths, snapshot)
 }
 
@@ -142,7 +166,31 @@ type readSet struct {
 	// In the order of their first reads.
 	paths []string
 	// The content tokens; nil for an absent file.
-	tokens map[string]*string
+	tokens    map[string]*string
+	byteCount int
+	// The directory's token at the last moment when all paths were read together; empty if it is unknown.
+	directoryToken string
+	// Whether a read without the earlier paths was in vain. So a busy directory costs only one more call.
+	hasMissed bool
+}
+
+// mayExtend reports whether it is worth reading further paths without the earlier ones. The directory's token says
+// nothing about subdirectories.
+func (s *readSet) mayExtend(paths []string) bool {
+	return !s.hasMissed && s.directoryToken != "" && !strings.Contains(strings.Join(paths, ""), "/") &&
+		len(s.paths) > rereadCountMax && len(s.paths)+len(paths) <= snapshotFileCountMax
+}
+
+// isExtendedBy reports whether the files of a later snapshot were the same at the moment of the earlier reads: no name
+// has changed, and each file still has its first version.
+func (s *readSet) isExtendedBy(snapshot *Snapshot) bool {
+	byteCount := s.byteCount
+	for _, file := range snapshot.Files {
+		if byteCount += len(file.Data); file.Info.message.Version != 1 {
+			return false
+		}
+	}
+	return snapshot.DirectoryToken == s.directoryToken && byteCount <= snapshotByteCountMax
 }
 
 // add records the state of a path in a snapshot. It returns false if the path had another state before.
@@ -160,6 +208,7 @@ func (s *readSet) add(path string, snapshot *Snapshot) bool {
 		s.tokens = map[string]*string{}
 	}
 	s.paths, s.tokens[path] = append(s.paths, path), token
+	s.byteCount += len(snapshot.Files[path].Data)
 	return true
 }
 

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"example.org/blocktree/blocktreev1"
@@ -61,6 +62,7 @@ func TestTransactions(t *testing.T) {
 		"snapshots": testSnapshots, "steps": testSteps, "checks": testFailedChecks, "locks": testLockChecks,
 		"conflicts": testConflicts, "one moment": testReadsSeeOneMoment, "bound": testRetriesAreBounded,
 		"misuse": testMisuse, "permanent": testPermanentTransactions, "transfers": testConcurrentTransfers,
+		"many reads": testManyReadsSeeOneMoment,
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := bank{t, client, limited(t), "/" + name}
@@ -215,6 +217,73 @@ func testReadsSeeOneMoment(b bank) {
 			}
 			return use(tx, string(path))
 		}))
+	}
+}
+
+// After a few reads, a transaction no longer fetches the earlier files if it can prove that the moment is the same.
+func testManyReadsSeeOneMoment(b bank) {
+	must(b.T, b.Mkdir(b.ctx, b.top+"/sub"))
+	extend := func(name string, content string) { must(b.T, b.Append(b.ctx, b.top+"/"+name, []byte(content))) }
+	for _, later := range []struct {
+		name   string
+		change func(string, string)
+	}{{"b", b.write}, {"b", extend}, {"sub/b", b.write}} {
+		b.write("a", "1")
+		b.write(later.name, "1")
+		tx := b.Begin(b.ctx, b.top)
+		_, err := tx.ReadFiles("a", "w", "x", "y", "z")
+		must(b.T, err)
+		extend("a", "2")
+		later.change(later.name, "2")
+		_, err = tx.ReadFile(later.name)
+		expectReason(b.T, err, "FILE_CHANGED")
+	}
+
+	// The limit does not depend on whether the files are fetched again.
+	tx := b.Begin(b.ctx, b.top)
+	for _, name := range []string{"a", "b", "c"} {
+		b.write(name, strings.Repeat("x", 800_000))
+	}
+	_, err := tx.ReadFiles("a", "b", "x", "y", "z")
+	must(b.T, err)
+	_, err = tx.ReadFile("c")
+	expectReason(b.T, err, "TOO_LARGE")
+}
+
+// A countingProcess has a file with each name, and counts the calls of ReadFiles and their paths.
+type countingProcess struct {
+	scriptedProcess
+	isBusy               bool
+	callCount, pathCount atomic.Int64
+}
+
+func (p *countingProcess) ReadFiles(
+	_ context.Context, request *blocktreev1.ReadFilesRequest,
+) (*blocktreev1.ReadFilesResponse, error) {
+	answer := &blocktreev1.ReadFilesResponse{DirectoryToken: "same"}
+	if count := p.callCount.Add(1); p.isBusy {
+		answer.DirectoryToken = fmt.Sprint(count)
+	}
+	for _, path := range request.Paths {
+		p.pathCount.Add(1)
+		info := &blocktreev1.FileInfo{Version: 1, ContentToken: path}
+		answer.Files = append(answer.Files, &blocktreev1.FileContent{Info: info, Data: []byte(path)})
+	}
+	return answer, nil
+}
+
+func TestReadsInTurnFetchFilesOnce(t *testing.T) {
+	for isBusy, expected := range map[bool][2]int64{false: {32, 1 + 2 + 3 + 4 + 28}, true: {33, 32*33/2 + 1}} {
+		process := &countingProcess{isBusy: isBusy}
+		tx := newScriptedClient(t, process).Begin(limited(t), "/")
+		for i := 0; i < 32; i++ {
+			if data, err := tx.ReadFile(strconv.Itoa(i)); err != nil || string(data) != strconv.Itoa(i) {
+				t.Fatalf("file %d has %q: %v", i, data, err)
+			}
+		}
+		if found := [2]int64{process.callCount.Load(), process.pathCount.Load()}; found != expected {
+			t.Errorf("the calls and paths are %v instead of %v", found, expected)
+		}
 	}
 }
 

@@ -26,6 +26,11 @@ PAUSE_MIN: float = 0.004
 PAUSE_MAX: float = 0.25
 # The errors of a failed check on a file that was read.
 CONFLICTS: set[str] = {"ALREADY_EXISTS", "FILE_CHANGED", "NOT_FOUND"}
+# How many earlier paths a read fetches again without first trying to do without them.
+REREAD_COUNT_MAX: int = 3
+# The limits of ReadFiles. They apply to all reads of a transaction together, which may have to be fetched again.
+SNAPSHOT_FILE_COUNT_MAX: int = 1000
+SNAPSHOT_BYTE_COUNT_MAX: int = 2 << 20
 
 
 class Transaction:
@@ -44,6 +49,11 @@ class Transaction:
         self._permanent: bool = permanent
         # The token of each path that was read; None if it had no file.
         self._seen: dict[str, str | None] = {}
+        self._seen_byte_count: int = 0
+        # The directory's token at the last moment when all paths were read together; "" if it is unknown.
+        self._directory_token: str = ""
+        # Whether a read without the earlier paths was in vain. So a busy directory costs only one more call.
+        self._has_missed: bool = False
         self._checks: list[fs.Check] = []
         self._steps: list[fs.Step] = []
         # Kept, because the program may catch the error and go on.
@@ -75,7 +85,7 @@ class Transaction:
         if changed and (names is None or changed.intersection(names)):
             raise ValueError("a transaction cannot read its own changes; read before you change")
         if names is not None:
-            present: Snapshot = self._read_with_earlier(names)
+            present: Snapshot = self._read_further(names)
             snapshot: Snapshot = Snapshot((name, present[name]) for name in names if name in present)
             snapshot.directory_token = present.directory_token
             return snapshot
@@ -87,11 +97,28 @@ class Transaction:
             self._read_with_earlier([])
         return snapshot
 
+    def _read_further(self, names: list[str]) -> Snapshot:
+        """Reads paths as of the same moment as the earlier ones, and fetches those again only if necessary."""
+        has_many: bool = REREAD_COUNT_MAX < len(self._seen) <= SNAPSHOT_FILE_COUNT_MAX - len(names)
+        # The directory's token says nothing about subdirectories.
+        if has_many and self._directory_token and not self._has_missed and "/" not in "".join(names):
+            snapshot: Snapshot = read_snapshot(self._files, self.directory, names)
+            byte_count: int = self._seen_byte_count + sum(len(file.data) for file in snapshot.values())
+            # If no name has changed, a file with its first version was the same at the moment of the earlier reads.
+            is_original: bool = all(file.info.version == 1 for file in snapshot.values())
+            has_same_names: bool = snapshot.directory_token == self._directory_token
+            if is_original and has_same_names and byte_count <= SNAPSHOT_BYTE_COUNT_MAX:
+                self._note(names, snapshot)
+                return snapshot
+            self._has_missed = True
+        return self._read_with_earlier(names)
+
     def _read_with_earlier(self, names: list[str]) -> Snapshot:
         """Reads the earlier paths again in the same call, which proves that all reads belong to this moment."""
         paths: list[str] = list(dict.fromkeys([*self._seen, *names]))
         snapshot: Snapshot = read_snapshot(self._files, self.directory, paths)
         self._note(paths, snapshot)
+        self._directory_token = snapshot.directory_token
         return snapshot
 
     def _note(self, paths: list[str], snapshot: Snapshot) -> None:
@@ -100,6 +127,7 @@ class Transaction:
         if "." in paths and not snapshot.directory_token:
             message: str = "A transaction cannot depend on names that the caller may not list; read named files"
             raise self._error(".", message, grpc.StatusCode.PERMISSION_DENIED, "PERMISSION_DENIED")
+        self._seen_byte_count += sum(len(file.data) for path, file in snapshot.items() if path not in self._seen)
         for path in paths:
             if self._seen.setdefault(path, tokens.get(path)) != tokens.get(path):
                 raise self._note_conflict(path)

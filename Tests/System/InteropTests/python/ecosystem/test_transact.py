@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import blocktree
 import grpc
 import pytest
-from blocktree import _connection
+from blocktree import _connection, _transaction
 from blocktree._errors import make_error
 from blocktree._privacy import paths_in
 from blocktree.v1 import filesystem_pb2 as fs
@@ -140,6 +140,47 @@ def test_a_function_never_sees_two_moments(domain, folder, contents, paths, igno
     seen = []
     assert domain.transact(folder, audit) == b"2"
     assert seen == [(b"2", b"2")]
+
+
+@pytest.mark.parametrize("is_busy, calls, paths", [(False, 12, 1 + 2 + 3 + 4 + 8), (True, 13, 12 * 13 // 2 + 1)])
+def test_reads_in_turn_fetch_files_once(domain, folder, monkeypatch, is_busy, calls, paths):
+    def read_snapshot(files, directory, names):
+        counts.append(len(names))
+        return original(files, directory, names)
+
+    names = [str(number) for number in range(12)]
+    for content in ("created", "replaced"):
+        with domain.transaction(folder) as transaction:
+            for name in names:
+                transaction.write(name, f"{content} {name}".encode())
+    counts, original = [], _transaction.read_snapshot
+    monkeypatch.setattr(_transaction, "read_snapshot", read_snapshot)
+    with domain.transaction(folder) as transaction:
+        for name in names:
+            assert transaction.read(name) == f"replaced {name}".encode()
+            if is_busy:
+                domain.write(f"{folder}/other", name.encode())
+    assert (len(counts), sum(counts)) == (calls, paths)
+
+
+@pytest.mark.parametrize("name, method", [("b", "write"), ("b", "append"), ("sub/b", "write")])
+def test_many_reads_never_see_two_moments(domain, folder, contents, name, method):
+    domain.make_directory(f"{folder}/sub")
+    transaction = domain.transaction(folder)
+    transaction.read_files(list("awxyz"))
+    domain.append(f"{folder}/a", b"2")
+    getattr(domain, method)(f"{folder}/{name}", b"2")
+    with pytest.raises(blocktree.FileChanged, match=f"^{folder}/a: "):
+        transaction.read(name)
+
+
+def test_the_limit_of_a_snapshot_applies_to_all_reads(domain, folder):
+    for name in "abc":
+        domain.write(f"{folder}/{name}", bytes(800_000))
+    transaction = domain.transaction(folder)
+    transaction.read_files(list("abxyz"))
+    with pytest.raises(blocktree.Error, match="TOO_LARGE"):
+        transaction.read("c")
 
 
 def test_endless_conflicts_end_with_an_error(domain, folder, contents):
