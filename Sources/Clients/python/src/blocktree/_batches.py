@@ -100,9 +100,17 @@ class Exchange:
     def _send(self, connection: Connection, _: float) -> None:
         connection.require((), self._timeout)
         connection.check(self._timeout)
+        if self._has_reached_node:
+            # Several nodes may refuse before the leader is found, so each gets only the smallest operation.
+            self._call(connection, sorted(self._waiting.values(), key=lambda operation: operation.ByteSize())[:1])
         self._has_reached_node = True
-        request = fs.FilesystemServiceSessionRequest(operations=self._waiting.values())
-        unanswered: set[int] = set(self._waiting)
+        self._call(connection, list(self._waiting.values()))
+
+    def _call(self, connection: Connection, operations: list[fs.FilesystemOperation]) -> None:
+        if not operations:
+            return
+        request = fs.FilesystemServiceSessionRequest(operations=operations)
+        unanswered: set[int] = {operation.id for operation in operations}
         not_leader: fs.FilesystemResult | None = None
         stream: Stream = Stream(connection, SESSION, iter([request]))
         try:

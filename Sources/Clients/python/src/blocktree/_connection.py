@@ -38,6 +38,9 @@ PROBE: Method = Method("unary_unary", "/grpc.health.v1.Health/Check", bytes, byt
 # Seconds for which a failed dial tells the state of a process.
 FAILURE_LIFETIME: float = 2.0
 METHOD_COUNT_MAX: int = 1024
+# After this many streams within these seconds, gRPC keeps its thread for as long.
+BURST_COUNT: int = 32
+BURST_SECONDS: float = 1.0
 STATES: dict[int, grpc.ChannelConnectivity] = {state.value[0]: state for state in grpc.ChannelConnectivity}
 
 
@@ -66,6 +69,8 @@ class Connection:
         # When the last dial began, and when a caller last saw it running.
         self._dial_begin: float = 0.0
         self._dial_seen: float = 0.0
+        self._burst_count: int = 0
+        self._burst_end: float = 0.0
         GUARD.track(channel)
 
     @property
@@ -211,6 +216,16 @@ class Connection:
                 end()
         return call
 
+    def note_stream(self) -> None:
+        """gRPC starts a thread whenever no other call runs. In a burst of short streams, an idle call spares that."""
+        with GUARD.lock:
+            if (now := time.monotonic()) > self._burst_end:
+                self._burst_count, self._burst_end = 0, now + BURST_SECONDS
+            self._burst_count += 1
+            if self._burst_count == BURST_COUNT:
+                self._burst_end = now + BURST_SECONDS
+                self.timer.start(BURST_SECONDS, self.begin(ENDLESS, b"").cancel)
+
     def _answers(self, method: Method, request: Any, timeout: float | None = None, *rest: Any, **options: Any) -> Any:
         request = self.admit(method, request, timeout, rest[0] if rest else options.get("metadata"))
         timeout = self._check_within(timeout, None, options.get("wait_for_ready"))
@@ -300,6 +315,7 @@ class Stream:
                 connection.check()
         except UncheckedCall as cause:
             raise from_call(cause) from None
+        connection.note_stream()
         self._call: Any = connection.begin(method, request)
 
     def next(self) -> Any:

@@ -6,12 +6,13 @@ import os
 import random
 import shutil
 import threading
+import time
 
 import blocktree
 import fsspec
 import grpc
 import pytest
-from blocktree import _batches
+from blocktree import _batches, _connection
 from blocktree._connection import Connection, Stream
 from blocktree._errors import make_error
 from blocktree._timer import Timer
@@ -199,6 +200,30 @@ def test_files_that_depend_on_each_other_keep_their_order(bt, link, folder):
     assert bt.cat(paths[0]) == b"49"
 
 
+def test_files_go_singly_if_no_node_leads(bt, folder, monkeypatch):
+    class Refusal:
+        def __init__(self, _, __, requests):
+            sizes.append(len(operations := next(requests).operations))
+            failure = {"code": grpc.StatusCode.UNAVAILABLE.value[0], "reason": "NOT_LEADER"}
+            self.results = [fs.FilesystemResult(id=each.id, failure=failure) for each in operations]
+            self.answers = iter([self, None])
+
+        def next_within(self, _):
+            return next(self.answers)
+
+        def cancel(self):
+            pass
+
+    sizes, contents = [], {f"{folder}/{number}": b"%d" % number for number in range(5)}
+    bt.pipe_file(f"{folder}/0", b"")
+    monkeypatch.setattr(_batches, "Stream", Refusal)
+    monkeypatch.setattr(_batches, "LEADER_TIMEOUT", 0.5)
+    monkeypatch.setattr(_batches, "PAUSE", 300)
+    bt.pipe(contents)
+    assert bt.cat(list(contents)) == contents
+    assert sizes[0] == 5 and set(sizes[1:]) <= {1}
+
+
 def test_a_transaction_defers_many_files(bt, folder):
     with pytest.raises(KeyError), bt.transaction:
         bt.pipe({f"{folder}/{number}": b"" for number in range(5)})
@@ -239,6 +264,19 @@ def test_a_tree_is_deleted_without_the_trash(domain, folder, keep, seconds, perm
     bt.pipe(below(f"{folder}/d", TREE))
     bt.rm(f"{folder}/d", recursive=True)
     assert bt.ls(folder) == list(domain.list_trash(folder)) == []
+
+
+def test_reads_in_turn_start_few_threads(bt, path, monkeypatch):
+    started, original = [], threading.Thread.start
+    monkeypatch.setattr(_connection, "BURST_COUNT", 2)
+    monkeypatch.setattr(threading.Thread, "start", lambda thread: started.append(1) or original(thread))
+    begin = time.monotonic()
+    assert {bt.domain.read(path) for _ in range(200)} == {b"former"}
+    # Idle threads end after a second.
+    assert len(started) <= 10 * (2 + time.monotonic() - begin)
+    while any(process.connection.call_count for process in bt.domain._router.processes):
+        assert time.monotonic() < begin + 300
+        time.sleep(0.05)
 
 
 def test_timeouts_share_a_thread_that_ends():
