@@ -28,9 +28,9 @@ SESSION: Method = Method(
     fs.FilesystemServiceSessionRequest.SerializeToString,
     fs.FilesystemServiceSessionResponse.FromString,
 )
-# The operations in a batch. Fewer than the minimum are not worth a connection to the leader.
+# The operations in a batch. Fewer are not worth a connection to the leader, and more save few commits.
 COUNT_MIN: int = 4
-COUNT_MAX: int = 256
+COUNT_MAX: int = 64
 # The bytes of file content in a batch.
 BYTE_COUNT_MAX: int = 2 << 20
 # Seconds to look for the leader, and to use single calls if it was not found. Other nodes pass those on to it.

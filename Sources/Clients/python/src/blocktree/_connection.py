@@ -39,7 +39,7 @@ PROBE: Method = Method("unary_unary", "/grpc.health.v1.Health/Check", bytes, byt
 FAILURE_LIFETIME: float = 2.0
 METHOD_COUNT_MAX: int = 1024
 # After this many streams within these seconds, gRPC keeps its thread for as long.
-BURST_COUNT: int = 32
+BURST_COUNT: int = 8
 BURST_SECONDS: float = 1.0
 STATES: dict[int, grpc.ChannelConnectivity] = {state.value[0]: state for state in grpc.ChannelConnectivity}
 

@@ -22,7 +22,7 @@ from blocktree.v1.cluster_pb2_grpc import ClusterServiceStub
 from fsspec.callbacks import Callback
 
 TREE = {f"d{number % 4}/f{number}": b"%d" % number for number in range(200)}
-SIZES = [0, 1, 8192, 8193, 200_000, 1 << 20, 1 << 20, 1 << 20, (1 << 20) + 1]
+SIZES = [0, 1, 32768, 32769, 200_000, 1 << 20, 1 << 20, 1 << 20, (1 << 20) + 1]
 
 
 def below(top, contents):
