@@ -22,6 +22,8 @@ def measure(domain):
     host, port = addresses[0].rsplit(":", 1)
     proxy = Proxy(("127.0.0.1", 0), (host, int(port)))
     bt = fsspec.filesystem("bt", process=process, address=f"127.0.0.1:{proxy.port}", timeout=300)
+    # The check for revocations would add the bytes of a proof, once a minute.
+    bt.domain._router.dialer.checks.close()
 
     def run(action):
         bt.info("/")
