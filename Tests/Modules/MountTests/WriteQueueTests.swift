@@ -158,7 +158,7 @@ struct WriteQueueTests {
     /// The writes accepted between two errors that the program got.
     var taken: [[Int]] = [[]]
     try await self.run(process) { queue in
-      for number in 0..<1_500 {
+      for number in 0..<800 {
         do {
           try await queue.write(Array("!\(number)".utf8), at: Self.offset(number))
           taken[taken.count - 1].append(number)

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import BlocktreeClient
+import BlocktreeSchema
 import DaemonClusters
 import TestSupport
 import Testing
@@ -39,12 +41,16 @@ struct MountPlacesTests {
     }
   }
 
-  @Test("scattered writes survive a killed leader, and a full quota keeps the first ones without a gap")
+  @Test("scattered writes share commits, survive a killed leader, and leave no gap at a full quota")
   func scatteredWrites() async throws {
     try await Self.withFolders { cluster, one, other in
       let scratch = try Scratch()
       let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
       let program = Installed.path("Tests/System/MountJobs/scattered-writes")
+      let before = try await cluster.withClient { try await $0.cluster.status().appliedIndex }
+      try await shell.succeed("'\(program)' \(one)/counted \(other)/counted --until .")
+      let after = try await cluster.withClient { try await $0.cluster.status().appliedIndex }
+      #expect(after < before + 75, "500 writes took \(after - before) commits")
       let writer = try Program(program, ["\(one)/file", "\(other)/file", "--until", "\(scratch.path)/stop"])
       try await shell.succeed("until test $(du -k \(other)/file | cut -f 1) -gt 400; do sleep 0.05; done 2> /dev/null")
       let leader = try await cluster.leader()

@@ -174,7 +174,7 @@ public final class OpenFile: Sendable {
   ) async throws -> FileInfo {
     var request = Blocktree_V1_WriteRequest()
     if let former {
-      guard let id = former.id else { throw BlocktreeError.previousWriteUnknown }
+      guard let id = await former.awaitedID() else { throw BlocktreeError.previousWriteUnknown }
       request.header.follows = id
     }
     request.header.openFile = self.address

@@ -208,6 +208,7 @@ actor WriteQueue {
     for bytes in batch.steps {
       let (change, former): (OpenFileChange, OpenFileChange?) = (OpenFileChange(), self.predecessorOfNextStep)
       self.predecessorOfNextStep = change
+      change.holdSuccessors()
       self.startedStepCount += 1
       let number: Int = self.startedStepCount
       let ending: (WriteBatch, Pacer.Transfer)? = number == lastNumber ? (batch, transfer) : nil
@@ -228,19 +229,20 @@ actor WriteQueue {
       // Follow the predecessor's second attempt at once. Otherwise, each later step would need a commit of its own.
       while max(self.endedStepCount, self.lastResentStep) < number - 1 { await self.waitForStepEnd() }
       if self.endedStepCount < number - 1, !self.isDrainingAfterFailure {
-        self.recordResending(number)
+        self.recordResending(number, change)
         failure = await self.attempt(bytes, change, after: former)
       }
     }
     await self.waitForSteps(through: number - 1)
     guard former != nil, !self.isDrainingAfterFailure, Self.isOutOfOrder(failure) else { return failure }
-    self.recordResending(number)
+    self.recordResending(number, change)
     return await self.attempt(bytes, change, after: nil)
   }
 
   private func attempt(
     _ bytes: PendingWrite, _ change: OpenFileChange, after former: OpenFileChange?
   ) async -> (any Error)? {
+    defer { change.releaseSuccessors() }
     do { try await self.store(bytes, change, former) } catch { return error }
     return nil
   }
@@ -249,7 +251,8 @@ actor WriteQueue {
     (failure as? BlocktreeError)?.reason == .outOfOrder
   }
 
-  private func recordResending(_ number: Int) {
+  private func recordResending(_ number: Int, _ change: OpenFileChange) {
+    change.holdSuccessors()
     self.lastResentStep = max(self.lastResentStep, number)
     self.resumeWaiters()
   }

@@ -140,7 +140,7 @@ struct JoinedWritesTests {
       }
       let results = try await file.sendTogether(writes, as: file.ids(40))
       let count = results.prefix { (try? $0.get()) != nil }.count
-      try #require((5...20).contains(count))
+      try #require((15...25).contains(count))
       switch results[count] {
       case .failure(.sector(.quotaExceeded)): #expect(isQuota)
       case .failure(.outOfRange): #expect(!isQuota && count == 20)
