@@ -12,8 +12,7 @@ extension KeyRotation {
   /// - Returns: a message for people about files that keep their keys; empty if none do.
   func rekey(_ task: TaskRecord, _ progress: TaskProgress) async throws(FilesystemError) -> String {
     // Resolve the path only to register the clusters on the way.
-    _ = try? await self.core.resolvedPath(
-      of: task.path, for: .principal(self.core.identity.path), follow: false, entersLastEvenIfDelegated: true)
+    _ = try? await self.core.resolvedPath(of: task.path, for: .principal(self.core.identity.path), follow: false)
     if let holder = task.revokedPrincipal, try await self.hasValidCredential(holder) {
       // The credential still exists: it is about to be removed, or the removal has failed.
       guard self.core.now() - task.started > Self.credentialRemovalTimeout else { throw .contended }
