@@ -60,11 +60,12 @@ struct NestedShareMoveTests {
     done
 
     # Files in a share may pass to the mover meanwhile, as in a handover. Any further change keeps the original.
-    btrpc share add /busy /bob; bob mkdir /busy/a
+    # Here the pipe holds the move after its copies, at its note about the trash.
+    btrpc rm -r /busy/inner; btrpc share add /busy /bob; bob mkdir /busy/a
     for name in x y; do echo one | bob put - /busy/a/$name; done
     exec 3<>notes; refused dd if=/dev/zero of=notes bs=4096 oflag=nonblock
     btrpc mv /busy /site/open 2>notes &
-    until btrpc stat /site/open/busy/inner; do kill -0 $!; sleep 0.05; done
+    for name in x y; do until btrpc stat /site/open/busy/a/$name; do kill -0 $!; sleep 0.05; done; done
     btrpc chown -R /owner /busy/a; btrpc chmod 0700 /busy/a/y
     exec 4<notes 3>&-; grep -ao '/busy/a/y: the file changed' <&4
     refused wait $!; test "$(btrpc ls /busy/a)" = y; btrpc cat /site/open/busy/a/x
