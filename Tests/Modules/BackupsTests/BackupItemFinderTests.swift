@@ -83,6 +83,7 @@ struct BackupItemFinderTests {
     let linearSearchLengthMax: UInt64 = 1
     let verifiesAllStarts = false
     let readCount = Mutex(0)
+    let chunkCount = Mutex(0)
     let lies: Bool
 
     init(lies: Bool) { self.lies = lies }
@@ -94,8 +95,10 @@ struct BackupItemFinderTests {
       return BackupChunkStart(position: position, key: [1] + TestBackup.bytes(inode).reversed())
     }
 
-    func chunk(atOrAfter position: UInt64) throws -> BackupChunk? {
+    func chunk(atOrAfter position: UInt64) async throws -> BackupChunk? {
       self.readCount.withLock { $0 += 1 }
+      self.chunkCount.withLock { $0 += 1 }
+      for _ in 0..<20 { await Task.yield() }
       guard position < self.end else { return nil }
       return try BackupChunk(position..<position + 1, (0..<10).map { TestBackup.record(position * 10 + $0, [7]) })
     }
@@ -110,6 +113,22 @@ struct BackupItemFinderTests {
       #expect(found.map(\.bytes) == [TestBackup.record(4_567, [7])])
       #expect(source.readCount.withLock { $0 } <= 25)
     }
+  }
+
+  @Test("Concurrent searches read a chunk once")
+  func concurrent() async throws {
+    let source = LyingSource(lies: false)
+    let finder = BackupItemFinder(source)
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      for inode in UInt64(4_561)...4_569 {
+        group.addTask {
+          let found = try await finder.items(withPrefix: [1] + TestBackup.bytes(inode).reversed()) { _ in true }
+          #expect(found.map(\.bytes) == [TestBackup.record(inode, [7])])
+        }
+      }
+      try await group.waitForAll()
+    }
+    #expect(source.chunkCount.withLock { $0 } == 1)
   }
 
   @Test("The parts of a file are recognized from any position, even if an item contains those of another file")

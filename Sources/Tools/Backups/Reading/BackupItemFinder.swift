@@ -14,6 +14,8 @@ final class BackupItemFinder: Sendable {
     /// The positions in `chunks`, the most recently used one last.
     var positionsByLastUse: [UInt64] = []
     var byteCount = 0
+    /// The reads of chunks that have begun, by position. Each latch is set when its read has ended.
+    var runningReads: [UInt64: Latch] = [:]
   }
 
   private let source: any BackupChunkSource
@@ -101,14 +103,30 @@ final class BackupItemFinder: Sendable {
     return start
   }
 
-  private func chunk(atOrAfter position: UInt64) async throws -> BackupChunk? {
-    let known = self.cache.withLock { cache -> BackupChunk? in
+  private func cachedChunk(atOrAfter position: UInt64) -> BackupChunk? {
+    self.cache.withLock { cache -> BackupChunk? in
       guard let chunk = cache.chunks[position] else { return nil }
       cache.positionsByLastUse.removeAll { $0 == position }
       cache.positionsByLastUse.append(position)
       return chunk
     }
-    if let known { return known }
+  }
+
+  private func chunk(atOrAfter position: UInt64) async throws -> BackupChunk? {
+    if let known = self.cachedChunk(atOrAfter: position) { return known }
+    let own: Latch = Latch()
+    let running: Latch? = self.cache.withLock { cache in
+      if let running = cache.runningReads[position] { return running }
+      cache.runningReads[position] = own
+      return nil
+    }
+    defer {
+      if running == nil { self.cache.withLock { $0.runningReads[position] = nil } }
+      own.set()
+    }
+    // Neighbouring files are in the same chunk. If the running read fails, each task gets an error of its own.
+    await running?.wait()
+    if let known = self.cachedChunk(atOrAfter: position) { return known }
     guard let chunk = try await self.source.chunk(atOrAfter: position) else { return nil }
     self.cache.withLock { cache in
       // Another task may have read the same chunk.

@@ -39,11 +39,22 @@ struct BackupDownloadSource: DownloadSource {
   func readSmallFiles(
     _ files: [(path: String, size: Int)], sharesStream: Bool
   ) async -> [Result<FileBytes, any Error>] {
-    await files.concurrentResults { file in
-      try await withErrorPath(file.path) {
-        try await self.read(file.path) { try await self.tree.readBytes($0, count: file.size) }
+    var results: [Result<FileBytes, any Error>] = []
+    var outage: BlocktreeError?
+    // In turn, because each file may need another chunk of the backup in memory.
+    for file in files {
+      do {
+        let content: FileBytes = try await withErrorPath(file.path) { [outage] in
+          if let outage { throw outage }
+          return try await self.read(file.path) { try await self.tree.readBytes($0, count: file.size) }
+        }
+        results.append(.success(content))
+      } catch {
+        if let cause = PathFailure.cause(of: error) as? BlocktreeError, cause.isTransient { outage = cause }
+        results.append(.failure(error))
       }
     }
+    return results
   }
 
   func downloadFile(
