@@ -87,6 +87,21 @@ struct CrossClusterMoveTests {
     }
   }
 
+  @Test("A read-only file keeps its extended attributes and its mode")
+  func readOnly() async throws {
+    try await self.withSite { cluster, owner in
+      for directory in ["/site/open", "/open"] { try await owner.makeDirectory(directory, mode: 0o777) }
+      try await withClient(cluster.addUser("/bob")) { bob in
+        _ = try await self.makeTree("/open/d", directories: [""], bob)
+        _ = try await bob.changeExtendedAttribute("user.k", of: "/open/d/f0", .set([1]), followsLink: false)
+        try await bob.setAttributes("/open/d/f0", AttributeChanges(mode: 0o444))
+        try await self.move("/open/d", to: "/site/open/d", bob)
+        #expect(try await bob.extendedAttributes("/site/open/d/f0", followsLink: false) == ["user.k": [1]])
+        #expect(try await bob.stat("/site/open/d/f0").mode == 0o444)
+      }
+    }
+  }
+
   @Test("A move that fails at one file discards the copies that were in flight, and can be repeated")
   func repeated() async throws {
     try await self.withSite { cluster, owner in

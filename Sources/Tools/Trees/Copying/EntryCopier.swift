@@ -251,6 +251,11 @@ struct EntryCopier: Sendable {
       throw PathFailure(path: source.text, error: error)
     }
     var changed = copy
+    // Even the owner needs permission to write. The copy gets its final mode afterwards.
+    if !attributes.isEmpty, copy.mode.rawValue & 0o200 == 0 {
+      let writable: AttributeChanges = AttributeChanges(mode: FileMode(rawValue: copy.mode.rawValue | 0o200))
+      try await self.client.setAttributes(path.text, writable, followsLink: false)
+    }
     for (name, value) in attributes.sorted(by: { $0.key < $1.key }) {
       changed = try await self.client.changeExtendedAttribute(name, of: path.text, .set(value), followsLink: false)
     }
