@@ -91,10 +91,13 @@ class ManyFiles:
     def write(self, contents: Iterable[Content | None], create: bool = False) -> Outcomes:
         """The paths must differ, and their directories must exist."""
 
-        def change(content: Content) -> Change:
+        def change(content: Content) -> Change | None:
             header: fs.WriteHeader = write_header(create, content.mode, None, self._permanent)
             operation = fs.FilesystemOperation(write=fs.WriteRequest(header=header, data=content.data))
-            operation.write.header.path = content.path
+            try:
+                operation.write.header.path = content.path
+            except ValueError:
+                return None  # The path is not Unicode.
 
             def alone(begun: Begun | None) -> None:
                 Upload(self._domain._router, self._domain.timeout, content.data, header).run(content.path, begun)
