@@ -39,3 +39,26 @@ public struct DirectoryListing<Operations: FileOperations>: AsyncSequence, Senda
     }
   }
 }
+
+extension FileOperations {
+  /// All pages of a listing as one.
+  package func listAll(_ path: String, includesInfo: Bool = false) async throws -> DirectoryPage {
+    var all: DirectoryPage = DirectoryPage(entries: [])
+    repeat {
+      try Task.checkCancellation()
+      let page: DirectoryPage = try await self.listPage(path, from: all.nextCursor, includesInfo: includesInfo)
+      all.entries += page.entries
+      all.nextCursor = page.nextCursor
+      (all.isStale, all.isFiltered) = (all.isStale || page.isStale, all.isFiltered || page.isFiltered)
+    } while all.nextCursor != nil
+    return all
+  }
+
+  /// The entries of a directory, with their descriptions. Fails if the listing is filtered, because an incomplete copy
+  /// would pass as complete.
+  package func entriesToCopy(in path: String) async throws -> [DirectoryEntry] {
+    let all: DirectoryPage = try await self.listAll(path, includesInfo: true)
+    if all.isFiltered { throw BlocktreeError.filteredListing }
+    return all.entries
+  }
+}

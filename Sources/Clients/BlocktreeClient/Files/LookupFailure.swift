@@ -24,4 +24,9 @@ extension BlocktreeError {
   /// A directory was listed from a cached copy; see ``FileInfo/isStale``.
   package static let staleListing: BlocktreeError = BlocktreeError(
     code: .aborted, message: "Names may be missing, because the parent cluster cannot be reached.", retry: .later)
+
+  /// A listing leaves out names; see ``DirectoryPage/isFiltered``.
+  package static let filteredListing: BlocktreeError = BlocktreeError(
+    code: .permissionDenied, reason: .permissionDenied,
+    message: "You may only traverse this directory, so names may be hidden from you.")
 }

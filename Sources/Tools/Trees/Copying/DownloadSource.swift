@@ -27,9 +27,7 @@ package protocol DownloadSource: Sendable {
 
 extension Client: DownloadSource {
   package func entries(of directory: String) async throws -> [DirectoryEntry] {
-    var entries: [DirectoryEntry] = []
-    for try await entry in self.list(directory, includesInfo: true) { entries.append(entry) }
-    return entries
+    try await self.entriesToCopy(in: directory)
   }
 
   package var batchClient: Client? { self }

@@ -140,7 +140,7 @@ struct MoveSteps: DomainCopy {
     try await withErrorPath(source.text) {
       guard self.copiesEntries else { return }
       if info.isStale { throw BlocktreeError.staleListing }
-      for try await entry in self.client.list(source.text, includesInfo: true) {
+      for entry in try await self.client.entriesToCopy(in: source.text) {
         entries.append(
           Item(
             source: source.appending(entry.name), destination: destination.appending(entry.name),

@@ -140,7 +140,7 @@ package struct TreeCopy: DomainCopy, Sendable {
     if item.tops.contains(info.id) { throw Self.intoItselfError(item.source) }
     let entries: [DirectoryEntry] = try await withErrorPath(item.source.text) {
       if info.isStale { throw BlocktreeError.staleListing }
-      return try await self.client.list(item.source.text, includesInfo: true).reduce(into: []) { $0.append($1) }
+      return try await self.client.entriesToCopy(in: item.source.text)
     }
     var inside: Item = item
     var isOpened: Bool = false

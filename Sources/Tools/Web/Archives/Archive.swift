@@ -108,14 +108,17 @@ struct Archive<Encoder: ArchiveEncoder> {
     switch info.type {
     case .directory:
       // List the directory first, so that nothing is written if the caller may not read it.
-      let entries: [DirectoryEntry] = try await self.source.list(member.path, includesInfo: true)
-        .sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
+      let listing: DirectoryPage = try await self.source.list(member.path, includesInfo: true)
+      let entries: [DirectoryEntry] = listing.entries.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
       try await self.writer.write(self.encoder.whole(Self.entry(member, info, .directory), []))
       try await self.add(
         zip(entries, Encoder.uniqueNames(entries.map(\.name))).map {
           Member(path: member.path.appending($0.name), name: member.name + [UInt8(ascii: "/")] + $1, info: $0.info)
         })
       if info.isStale { throw BlocktreeError.staleListing }
+      if listing.isFiltered {
+        self.omit(member, "you may only traverse it, so files that are hidden from you are missing")
+      }
     case .symbolicLink where !Encoder.storesSymbolicLinks: self.omit(member, "it is a symbolic link")
     case .symbolicLink:
       let stored: String = try await self.source.client.readSymbolicLink(member.path.text)

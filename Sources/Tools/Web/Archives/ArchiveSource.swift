@@ -16,15 +16,14 @@ struct ArchiveSource: Sendable {
     return try await self.client.at(linked).stat(path.text, followsLink: false)
   }
 
-  func list(_ path: WebPath, includesInfo: Bool) async throws -> [DirectoryEntry] {
+  func list(_ path: WebPath, includesInfo: Bool) async throws -> DirectoryPage {
     guard let linked = try await self.findInLink?(path) else {
-      return try await self.client.list(path.text, includesInfo: includesInfo).reduce(into: []) {
-        if self.audience.lists($1.type) { $0.append($1) }
-      }
+      var all: DirectoryPage = try await self.client.listAll(path.text, includesInfo: includesInfo)
+      all.entries.removeAll { !self.audience.lists($0.type) }
+      return all
     }
-    return try await self.client.at(linked).list(path.text, includesInfo: includesInfo).reduce(into: []) {
-      if $1.isOpenedByLinks { $0.append($1) }
-    }
+    let all: DirectoryPage = try await self.client.at(linked).listAll(path.text, includesInfo: includesInfo)
+    return DirectoryPage(entries: all.entries.filter(\.isOpenedByLinks))
   }
 
   /// Whether a read has failed only because the reader may not get the file. False if the file may have vanished.
@@ -47,6 +46,6 @@ struct ArchiveSource: Sendable {
   /// The entries of a folder; fails if some may be missing.
   func allEntries(of folder: WebPath) async throws -> [DirectoryEntry] {
     if try await self.stat(folder).isStale { throw BlocktreeError.staleListing }
-    return try await self.list(folder, includesInfo: false)
+    return try await self.list(folder, includesInfo: false).entries
   }
 }

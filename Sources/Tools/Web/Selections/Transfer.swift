@@ -173,9 +173,7 @@ struct Transfer: Sendable {
     inside.boundary = try await self.boundary.entering(
       step.info, at: RemotePath(text: step.source.text), copiedTo: RemotePath(text: step.target.text),
       present: present, client)
-    let entries: [WebPath] = try await client.list(step.source.text).reduce(into: []) {
-      $0.append(step.source.appending($1.name))
-    }
+    let entries: [WebPath] = try await client.entriesToCopy(in: step.source.text).map { step.source.appending($0.name) }
     let failureCount: Int = self.progress.failures.count
     try await inside.transfer(entries, into: step.target)
     guard self.kind == .move, self.progress.failures.count == failureCount else { return }

@@ -20,7 +20,7 @@ from . import _files, _messages, _watch
 from ._broadcast import Broadcast, HostResult
 from ._cancellation import Cancellation
 from ._connection import closed
-from ._errors import Locked, NotFound, make_error, refuse_stale
+from ._errors import Locked, NotFound, make_error, refuse_filtered, refuse_stale
 from ._exposed import ServiceName
 from ._fork import GUARD
 from ._held import HELD_WAIT, HeldName
@@ -108,7 +108,14 @@ class Domain:
             return False
         return True
 
-    def list(self, path: Path, *, with_info: bool = False, partial: bool = False, on_stale: Callable[[str], object] = warn_stale) -> Iterator[fs.DirectoryEntry]:
+    def list(
+        self,
+        path: Path,
+        *,
+        with_info: bool = False,
+        partial: bool = False,
+        on_stale: Callable[[str], object] = warn_stale,
+    ) -> Iterator[fs.DirectoryEntry]:
         """The entries of a directory, in no particular order. Fetches up to 1,000 at a time.
 
         `with_info` raises the error of a file that is damaged or cannot be reached. With `partial`, its entry has no
@@ -124,9 +131,13 @@ class Domain:
                     entry.is_withheld = True
             yield entry
 
-    def _entries(self, request: fs.ListRequest, on_stale: Callable[[str], object]) -> Iterator[fs.DirectoryEntry]:
+    def _entries(
+        self, request: fs.ListRequest, on_stale: Callable[[str], object], needs_all: bool = False
+    ) -> Iterator[fs.DirectoryEntry]:
         while True:
             page = self._files.List(request)
+            if needs_all and page.is_filtered:
+                refuse_filtered(request.path)
             if page.is_stale:
                 on_stale(request.path)
             yield from page.entries
@@ -202,7 +213,9 @@ class Domain:
         file: _files.OpenedFile = self._download(path, length=_files.BUFFER, stays_open=True)
         return file if "b" in mode else io.TextIOWrapper(file, encoding or "utf-8", errors, newline)
 
-    def _download(self, path: str, start: int = 0, length: int = _files.FILE_SIZE_MAX, stays_open: bool = False) -> _files.OpenedFile:
+    def _download(
+        self, path: str, start: int = 0, length: int = _files.FILE_SIZE_MAX, stays_open: bool = False
+    ) -> _files.OpenedFile:
         """Opens a file for reading at `start`, and requests `length` bytes in the same call."""
         source: RangeSource = RangeSource(self._router, self.timeout, path)
         return _files.OpenedFile(_files.Download(source, start, length, stays_open), _files.BUFFER)
@@ -266,7 +279,10 @@ class Domain:
             if isinstance(if_unchanged, str):
                 request.expected.content_token = if_unchanged
             elif if_unchanged.HasField("file_id"):
-                request.expected.content_token, request.expected.version = if_unchanged.content_token, if_unchanged.version
+                request.expected.content_token, request.expected.version = (
+                    if_unchanged.content_token,
+                    if_unchanged.version,
+                )
                 request.expected.file_id.CopyFrom(if_unchanged.file_id)
             if not request.expected.ListFields():
                 raise ValueError("if_unchanged needs the description or token of an existing file")

@@ -267,6 +267,12 @@ def refuse_stale(path: str) -> None:
     raise make_error(message, grpc.StatusCode.UNAVAILABLE, "PARENT_UNREACHABLE")._about(path)
 
 
+def refuse_filtered(path: str) -> None:
+    """Fails the copy of a directory whose listing is filtered, because the copy would pass as complete."""
+    message: str = "You may only traverse this directory, so names may be hidden from you"
+    raise make_error(message, grpc.StatusCode.PERMISSION_DENIED, "PERMISSION_DENIED")._about(path)
+
+
 def was_not_sent(error: Error) -> bool:
     """Whether no connection could be opened. Only the text of gRPC's error says so."""
     return not error.reason and str(error).startswith(NOT_CONNECTED)

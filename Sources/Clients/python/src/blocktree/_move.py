@@ -40,7 +40,7 @@ class Move:
         self._domain: Domain = domain
         self._files: Any = domain.stub(FilesystemServiceStub)
         self._permanent: bool = permanent
-        self._search: Search = Search(DomainTree(domain), follows=False)
+        self._search: Search = Search(DomainTree(domain, is_copied=True), follows=False)
         # The sources and their copies, which must not be replaced. Links give a file many paths, so these are ids.
         self._moved_ids: set[tuple[int, int]] = set()
         self._merged: list[str] = []

@@ -47,7 +47,9 @@ class Tree(Protocol):
 
 
 class DomainTree:
-    def __init__(self, domain: Domain, with_info: bool = False) -> None:
+    def __init__(self, domain: Domain, with_info: bool = False, is_copied: bool = False) -> None:
+        """With `is_copied`, a filtered listing is an error."""
+        self._is_copied: bool = is_copied
         self._domain: Domain = domain
         self._with_info: bool = with_info
 
@@ -56,9 +58,10 @@ class DomainTree:
         return domain_entry(path, info, info)
 
     def entries(self, directory: str, on_stale: Callable[[str], object] = refuse_stale) -> list[Entry]:
+        request: fs.ListRequest = fs.ListRequest(path=directory, with_info=self._with_info)
         return [
             domain_entry(posixpath.join(directory, each.name), each, each.info if each.HasField("info") else None)
-            for each in self._domain.list(directory, with_info=self._with_info, partial=True, on_stale=on_stale)
+            for each in self._domain._entries(request, on_stale, needs_all=self._is_copied)
         ]
 
 

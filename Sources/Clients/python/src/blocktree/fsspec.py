@@ -109,7 +109,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
         super().__init__(**options)
         self.domain: Domain = connect(profile, process=process, address=address, timeout=timeout)
         self._permanent: bool = permanent
-        self._contents: Search = Search(DomainTree(self.domain), follows=True, enters_links=True)
+        self._contents: Search = Search(DomainTree(self.domain, is_copied=True), follows=True, enters_links=True)
         # Removals and moves change a link itself, and never its target.
         self._names: Search = Search(DomainTree(self.domain), follows=False)
         self._many: ManyFiles = ManyFiles(self.domain, permanent)

@@ -201,6 +201,25 @@ def test_a_stale_listing_fails_searches(bt, files, folder, path, monkeypatch, ca
     assert stale == [folder] and caplog.text.count(folder) == 1
 
 
+def test_a_filtered_listing_fails_copies(bt, files, folder, path, monkeypatch, tmp_path):
+    def listing(request):
+        page = files.List(request)
+        page.is_filtered = True
+        return page
+
+    monkeypatch.setattr(bt.domain._files, "List", listing)
+    for action, target in [(bt.copy, f"{folder}-copy"), (bt.get, str(tmp_path / "copy"))]:
+        with pytest.raises(PermissionError, match="only traverse"):
+            action(folder, target, recursive=True)
+    assert bt.ls(folder, False) == bt.find(folder) == [path]
+
+
+def test_a_name_that_is_not_unicode_spares_its_batch(bt, folder):
+    with pytest.raises(UnicodeError):
+        bt.pipe({f"{folder}/{name}": b"x" for name in ["a", "b", "\udce9", "c", "d"]})
+    assert bt.find(folder) == [f"{folder}/{name}" for name in "abcd"]
+
+
 def test_missing_names(bt, folder, path):
     bt.copy([f"{folder}/missing", path], f"{folder}/copy/", on_error="ignore")
     for action in [bt.rm, lambda name: bt.mv(name, f"{folder}/moved")]:
