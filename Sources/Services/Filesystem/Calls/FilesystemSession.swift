@@ -94,8 +94,9 @@ struct FilesystemSession: SessionService {
   func perform(
     _ operations: [Blocktree_V1_FilesystemOperation], _ answers: SessionAnswerSender<Blocktree_V1_FilesystemResult>
   ) async {
-    // Most messages have one operation, which needs no additional task.
-    if let operation = operations.first, operations.count == 1 {
+    // Most messages have one operation, which needs no additional task. But without one, a write could overtake its
+    // predecessor, whose task in the previous message has not begun yet.
+    if let operation = operations.first, operations.count == 1, !operation.write.header.hasFollows {
       return answers.send(await self.perform(operation), for: 0)
     }
     // Hundreds of operations in one turn of the event loop would delay heartbeats. But operations on open files must

@@ -49,8 +49,10 @@ actor WriteQueue {
   /// Number of steps that have ended. Steps end in the order in which they began.
   private var endedStepCount = 0
   private var runningBatchCount: Int = 0
-  /// The last step that was sent again because it came out of order.
-  private var lastResentStep: Int = 0
+  /// How often steps were sent again because they came out of order.
+  private var resendCount: Int = 0
+  /// For steps in progress, by their numbers: `resendCount` when they were last sent again.
+  private var lastResends: [Int: Int] = [:]
   /// The step that was begun last.
   private var predecessorOfNextStep: OpenFileChange?
   /// Whether a step has failed and later steps that depend on it are still in progress. New writes wait until these
@@ -60,6 +62,8 @@ actor WriteQueue {
 
   /// Maximum number of batches in progress: three full ones that the node stores in one commit, and two on their way.
   private static let runningBatchCountMax: Int = 5
+  /// How often a step is sent again while its predecessor is in progress.
+  private static let overlappingResendCountMax: Int = 4
 
   init(
     _ backgroundWork: BackgroundWork, _ held: MemoryUsage, _ budget: WriteBatch.Budget, _ pacer: Pacer,
@@ -190,8 +194,7 @@ actor WriteQueue {
       // A full step cannot grow with the window. If it waited until two fit, the window could never grow that far.
       let room: Int = self.buffer?.isFull == true ? 1 : byteCount
       // Steps that wait to be sent again have no operation id yet, which the next one would need.
-      let mayOverlap: Bool =
-        self.runningBatchCount < Self.runningBatchCountMax && self.lastResentStep <= self.endedStepCount
+      let mayOverlap: Bool = self.runningBatchCount < Self.runningBatchCountMax && self.lastResends.isEmpty
       if self.runningBatchCount == 0 || mayOverlap && self.pacer.hasRoom(for: room) {
         self.startBatch()
       } else {
@@ -225,13 +228,14 @@ actor WriteQueue {
     _ number: Int, _ bytes: PendingWrite, _ change: OpenFileChange, after former: OpenFileChange?
   ) async -> (any Error)? {
     var failure: (any Error)? = await self.attempt(bytes, change, after: former)
-    if former != nil, Self.isOutOfOrder(failure) {
-      // Follow the predecessor's second attempt at once. Otherwise, each later step would need a commit of its own.
-      while max(self.endedStepCount, self.lastResentStep) < number - 1 { await self.waitForStepEnd() }
-      if self.endedStepCount < number - 1, !self.isDrainingAfterFailure {
-        self.recordResending(number, change)
-        failure = await self.attempt(bytes, change, after: former)
-      }
+    for _ in 0..<Self.overlappingResendCountMax where former != nil && Self.isOutOfOrder(failure) {
+      // Follow the predecessor's next attempt at once. Otherwise, each later step would need a commit of its own.
+      while self.endedStepCount < number - 1,
+        self.lastResends[number - 1, default: 0] <= self.lastResends[number, default: 0]
+      { await self.waitForStepEnd() }
+      guard self.endedStepCount < number - 1, !self.isDrainingAfterFailure else { break }
+      self.recordResending(number, change)
+      failure = await self.attempt(bytes, change, after: former)
     }
     await self.waitForSteps(through: number - 1)
     guard former != nil, !self.isDrainingAfterFailure, Self.isOutOfOrder(failure) else { return failure }
@@ -253,7 +257,8 @@ actor WriteQueue {
 
   private func recordResending(_ number: Int, _ change: OpenFileChange) {
     change.holdSuccessors()
-    self.lastResentStep = max(self.lastResentStep, number)
+    self.resendCount += 1
+    self.lastResends[number] = self.resendCount
     self.resumeWaiters()
   }
 
@@ -278,6 +283,7 @@ actor WriteQueue {
       self.isDrainingAfterFailure = true
     }
     self.endedStepCount = number
+    self.lastResends[number] = nil
     if self.endedStepCount == self.startedStepCount {
       (self.isDrainingAfterFailure, self.predecessorOfNextStep) = (false, nil)
     }
