@@ -108,14 +108,7 @@ class Domain:
             return False
         return True
 
-    def list(
-        self,
-        path: Path,
-        *,
-        with_info: bool = False,
-        partial: bool = False,
-        on_stale: Callable[[str], object] = warn_stale,
-    ) -> Iterator[fs.DirectoryEntry]:
+    def list(self, path: Path, *, with_info: bool = False, partial: bool = False, on_stale: Callable[[str], object] = warn_stale) -> Iterator[fs.DirectoryEntry]:
         """The entries of a directory, in no particular order. Fetches up to 1,000 at a time.
 
         `with_info` raises the error of a file that is damaged or cannot be reached. With `partial`, its entry has no
@@ -213,9 +206,7 @@ class Domain:
         file: _files.OpenedFile = self._download(path, length=_files.BUFFER, stays_open=True)
         return file if "b" in mode else io.TextIOWrapper(file, encoding or "utf-8", errors, newline)
 
-    def _download(
-        self, path: str, start: int = 0, length: int = _files.FILE_SIZE_MAX, stays_open: bool = False
-    ) -> _files.OpenedFile:
+    def _download(self, path: str, start: int = 0, length: int = _files.FILE_SIZE_MAX, stays_open: bool = False) -> _files.OpenedFile:
         """Opens a file for reading at `start`, and requests `length` bytes in the same call."""
         source: RangeSource = RangeSource(self._router, self.timeout, path)
         return _files.OpenedFile(_files.Download(source, start, length, stays_open), _files.BUFFER)
@@ -279,10 +270,7 @@ class Domain:
             if isinstance(if_unchanged, str):
                 request.expected.content_token = if_unchanged
             elif if_unchanged.HasField("file_id"):
-                request.expected.content_token, request.expected.version = (
-                    if_unchanged.content_token,
-                    if_unchanged.version,
-                )
+                request.expected.content_token, request.expected.version = if_unchanged.content_token, if_unchanged.version
                 request.expected.file_id.CopyFrom(if_unchanged.file_id)
             if not request.expected.ListFields():
                 raise ValueError("if_unchanged needs the description or token of an existing file")
