@@ -5,6 +5,7 @@ internal import GRPCCore
 internal import GRPCProtobuf
 internal import Inodes
 internal import Sectors
+internal import Support
 internal import SwiftProtobuf
 internal import Traces
 internal import Transport
@@ -97,7 +98,7 @@ struct FilesystemSession: SessionService {
     // Most messages have one operation, which needs no additional task. But without one, a write could overtake its
     // predecessor, whose task in the previous message has not begun yet.
     if let operation = operations.first, operations.count == 1, !operation.write.header.hasFollows {
-      return answers.send(await self.perform(operation), for: 0)
+      return answers.send(await self.perform(operation, self.call), for: 0)
     }
     // Hundreds of operations in one turn of the event loop would delay heartbeats. But operations on open files must
     // begin before those of the next message.
@@ -110,26 +111,29 @@ struct FilesystemSession: SessionService {
     }
     // During a pause, the next message can arrive. It must not overtake a change in this one.
     let mayPause: Bool = isPaced && operations.allSatisfy { if case .read = $0.operation { true } else { false } }
-    await withDiscardingTaskGroup { tasks in
+    var call: Invocation = self.call
+    if mayPause { call.otherReadsBegun = Latch() }
+    await withDiscardingTaskGroup { [call] tasks in
       for (index, operation) in operations.enumerated() {
         if isPaced, index % 4 == 3 {
           // Run the operations that were added, so that their time counts.
           await Task.yield()
           if mayPause { await LongWork.pauseIfNeeded() }
         }
-        tasks.addTask { answers.send(await self.perform(operation), for: index) }
+        tasks.addTask { answers.send(await self.perform(operation, call), for: index) }
       }
+      call.otherReadsBegun?.set()
     }
   }
 
-  private func perform(_ operation: Operation) async -> Answer {
+  private func perform(_ operation: Operation, _ call: Invocation) async -> Answer {
     guard let request = operation.operation, let row = self.rows.first(where: { $0.matches(request) }) else {
       return self.refusal(of: operation, FilesystemError.invalid(field: "operation").status)
     }
     let isRemoval: Bool = if case .remove = request { true } else { false }
     let result: Result<Answer.OneOf_Result, GoogleRPCStatus> = await self.pipeline.perform(
       row.method, id: operation.id, mayRemoveCaller: isRemoval
-    ) { () async throws(FilesystemError) in try await row.run(request, self.call) }
+    ) { () async throws(FilesystemError) in try await row.run(request, call) }
     switch result {
     case .success(let result): return .with { ($0.id, $0.result) = (operation.id, result) }
     case .failure(let status): return self.refusal(of: operation, status)

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import GRPCCore
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -46,7 +47,12 @@ struct OperationRunner: Sendable {
     }
     return try await self.beginning(kind, call) { (forwardsForClient: Bool) async throws(FilesystemError) in
       switch kind {
-      case .read: return try await role.confirmingReads { () async throws(FilesystemError) in try await body(call) }
+      case .read:
+        return try await role.confirmingReads { () async throws(FilesystemError) in
+          let answer: Answer = try await body(call)
+          await call.otherReadsBegun?.wait()
+          return answer
+        }
       case .change, .changeOfOpenFile:
         return try await role.confirmingReads { () async throws(FilesystemError) in
           try await runChecked(forwardsForClient)
@@ -144,6 +150,9 @@ struct Invocation: Sendable {
   var deadline: ContinuousClock.Instant?
   /// Nil unless this is a change by path.
   var droppable: DroppableChange?
+  /// Set when all reads of the session's message have begun. They wait for it, and then share their confirmation,
+  /// which costs a message to each member. Nil outside such a message.
+  var otherReadsBegun: Latch?
 }
 
 extension Invocation {
