@@ -106,7 +106,7 @@ package struct Diagnosis: Sendable {
       ("recovery.md#damaged-data", self.storageDamage(facts)),
       ("recovery.md#restore", facts.keylessDirectories.compactMap { $0.finding(facts) }),
       ("sharing.md#permissions", facts.lockedRoot?.findings ?? []),
-      ("backups-reference.md#users-who-were-removed-after-the-backup", MisplacedKeys.strayKeys(in: clusters)),
+      ("recovery.md#users-who-were-removed-after-the-backup", MisplacedKeys.strayKeys(in: clusters)),
       ("clusters.md#revoke-a-removed-node", MissingStatements.revocations(in: clusters)),
       ("recovery.md#the-owners-profile-is-lost", MissingStatements.resets(in: clusters)),
       ("operating.md#renew-certificates", self.certificates(facts) + EndingCredential.findings(facts)),
