@@ -32,7 +32,7 @@ type endpoint struct {
 	Address string `json:"address"`
 }
 
-// A memberFile is the content of members.json in a profile. docs/clients.md describes the format.
+// A memberFile is the content of members.json in a profile. Sources/Clients/README.md describes the format.
 type memberFile struct {
 	Members []endpoint       `json:"members"`
 	Origin  []string         `json:"origin"`

@@ -7,7 +7,7 @@ import Testing
 /// Runs the commands of the manual, page by page. CONTRIBUTING.md says how pages are written for that.
 @Suite("The manual", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct ManualTests {
-  /// The README, and the pages in `docs` that have commands. A page does not run by itself if another page starts from
+  /// Two READMEs, and the pages in `docs` that have commands. A page does not run by itself if another page starts from
   /// all of its commands.
   static let pages: [String] = {
     let names = (try? FileManager.default.contentsOfDirectory(atPath: Installed.path("docs"))) ?? []
@@ -16,7 +16,7 @@ struct ManualTests {
     let needed = zip(paths, all).filter { _, steps in
       !steps.isEmpty && !all.contains { $0.count > steps.count && $0.starts(with: steps) }
     }
-    return ["README.md"] + needed.map { $0.0 }
+    return ["README.md", "Sources/Clients/README.md"] + needed.map { $0.0 }
   }()
 
   @Test(

@@ -3,7 +3,7 @@
 internal import FoundationEssentials
 private import Glibc
 
-/// The content of `members.json` in a profile. All clients share the format; `docs/clients.md` describes it.
+/// The content of `members.json` in a profile. All clients share the format; `Sources/Clients/README.md` describes it.
 struct MemberFile: Codable, Equatable, Sendable {
   struct Member: Codable, Hashable, Sendable {
     var path: String

@@ -36,7 +36,7 @@ package struct NodeConfiguration: Sendable {
   /// `cluster.heartbeatMilliseconds`: how often the leader of a cluster sends a message. An election begins after 5 to
   /// 10 times as long without one, or up to 20 times while the cluster is idle. Must be the same on all members.
   /// `cluster.leases`: whether a leader may answer reads without asking the other members, relying on clocks: see
-  /// docs/reads.md.
+  /// docs/guarantees.md#leader-leases.
   package var timing = ClusterTiming()
   /// `cluster.seeds`: addresses of other members, or of nodes of the clusters above, if the known ones are outdated.
   var seeds: [NetworkAddress] = []

@@ -117,7 +117,7 @@ package struct Diagnosis: Sendable {
       ("quotas.md#the-trash-makes-room", self.earlyDeletions(facts)),
       ("backups.md#choose-a-target", facts.dependentBackupTargets),
       ("backups.md#when-a-backup-fails", self.backups(facts)),
-      ("reads.md", self.wrongClocks(facts)),
+      ("guarantees.md#clocks-and-caches", self.wrongClocks(facts)),
       ("clusters.md#cluster-status", self.laggingMembers(clusters)),
       ("clusters.md#a-storage-only-node-leads", self.keylessLeaders(facts, clusters)),
       ("clusters-reference.md#gateways", facts.isolatedKeylessSites.map(self.isolatedKeylessSite)),
