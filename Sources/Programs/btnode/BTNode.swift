@@ -16,17 +16,10 @@ struct BTNode: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         sudo btnode setup
-        btnode setup --new --dir home
         btnode run --dir home
 
-      A node stores and serves files. A domain is one tree of files, together with its nodes and users. Run 'btnode \
-      setup' once on each machine: it creates a new domain, or joins an existing one with an invitation code. 'btnode \
-      run' then runs the node. Use btrpc to work with the files.
-
-      DETAILS:
-      You can also do the steps of 'btnode setup' by hand. 'btnode init' creates a domain and its first node. To add a \
-      node, run 'btnode request' on its machine, issue its credential with 'btrpc node add', and install the \
-      credential with 'btnode join'.
+      A node stores and serves files, and btrpc works with them. See docs/install.md. The Debian package has the \
+      manual in /usr/share/doc/blocktree/docs.
       """,
     version: "btnode \(Release.name)",
     subcommands: [

@@ -16,9 +16,8 @@ struct Demo: AsyncParsableCommand {
         btnode demo
         btnode demo --source ~/Documents --keep
 
-      The command starts a cluster in a temporary directory, stores a directory tree over mutual TLS, and reads it \
-      back. Then it checks encryption, failover, permissions, relaying and the detection of damaged data. It removes \
-      the temporary directory at the end, unless you use --keep.
+      The command tests encryption, failover, permissions, relaying and the detection of damage, in a temporary \
+      cluster.
       """)
 
   @Flag(help: "Keep the domain's directory at the end.")

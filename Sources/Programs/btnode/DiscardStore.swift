@@ -11,13 +11,7 @@ struct DiscardStore: AsyncParsableCommand {
       EXAMPLES:
         btnode discard-store --dir node2
 
-      Use this if 'btrpc doctor' says that the node has too little free space to catch up. At its next start, the node \
-      copies all data from the leader. Until that is complete, the cluster has one copy less.
-
-      DETAILS:
-      The command asks the leader first. It deletes nothing unless all other voting nodes are up to date, and form a \
-      quorum without this node. It also keeps a store that may have changes that the cluster lacks, or the last good \
-      copy of any data. To check this, the leader reads its whole store, which takes at least two hours per TB.
+      The cluster has one copy less until the node has caught up. See docs/disks.md#too-little-space-to-catch-up.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption

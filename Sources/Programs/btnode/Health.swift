@@ -11,13 +11,7 @@ struct Health: ParsableCommand {
       EXAMPLES:
         btnode health --dir home
 
-      The command prints one line. Its exit status is 0 if the node answers within five seconds, and 1 if the node is \
-      starting, stopping, hung or not running. A node also counts as healthy while it has no quorum, or waits for \
-      other nodes, because restarting it would not help. To check the cluster, use 'btrpc doctor'.
-
-      DETAILS:
-      The command needs no profile, and writes no files. It asks through a local socket, so run it in the node's \
-      container. It does not test whether other machines can reach the node.
+      The exit status is 0 if the node answers on its local socket within five seconds, even without a quorum.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption

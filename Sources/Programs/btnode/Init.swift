@@ -12,44 +12,35 @@ struct Init: AsyncParsableCommand {
     abstract: "Create a new domain, with its first node and its owner.",
     discussion: """
       EXAMPLES:
-        btnode init --dir home --listen 127.0.0.1:7777
         btnode init --dir home --listen 0.0.0.0:7777 --user ann --root-key-to /media/stick/root-key.pem
 
-      Use this in scripts, or for options that 'btnode setup' lacks. The directory of --dir must be empty or not exist \
-      yet. The owner's profile, which btrpc uses to connect, is created in DIR/profile. Afterwards, start the node \
-      with 'btnode run'. As with 'btnode setup', the domain is private, and keeps deleted files in a trash.
-
-      The command shows a recovery code to write down, as 'btnode setup' does. Without a terminal, it needs \
-      --root-key-to.
-
-      DETAILS:
-      If the command fails, it leaves nothing behind. After a crash, a directory .NAME.incomplete may remain beside \
-      DIR. The next 'btnode init' removes it.
+      Use this for options that 'btnode setup' lacks. The owner's profile is created in DIR/profile. \
+      See docs/install.md#create-a-domain-with-btnode-init.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
 
   @Option(
-    help: ArgumentHelp("Where the node listens; port 0 chooses a free port.", valueName: "host:port"),
+    help: ArgumentHelp("Where to listen; port 0 chooses a free port.", valueName: "host:port"),
     transform: ListenAddress.parseArgument)
   var listen: ListenAddress
 
   @Option(
     help: ArgumentHelp(
-      "The address that other machines connect to, if it differs from the one that the node listens on.",
+      "The address that other machines connect to (default: --listen).",
       valueName: "host:port"),
     transform: NetworkAddress.parseArgument)
   var advertise: NetworkAddress?
 
-  @Option(help: "The name of this node, in the root directory.")
+  @Option(help: "This node's name.")
   var name = "node1"
 
-  @Option(help: "The name of the user, in the root directory.")
+  @Option(help: "The owner's name.")
   var user = "owner"
 
   @Option(
     help: ArgumentHelp(
-      "The domain's DNS name. The owner's programs use it to find nodes if they can reach none that they know.",
+      "The DNS name at which clients can find the nodes.",
       valueName: "name"))
   var dns: String?
 
@@ -68,7 +59,7 @@ struct Init: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "How many days to keep deleted and replaced files; 0 deletes them at once. 'btrpc trash keep' can change this.",
+      "Days to keep deleted and replaced files; 0 deletes them at once.",
       valueName: "days"))
   var trashDays: Int = DomainCreation.defaultTrashDays
 

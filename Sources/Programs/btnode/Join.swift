@@ -12,15 +12,13 @@ struct Join: AsyncParsableCommand {
       EXAMPLES:
         btnode join --dir node2 --credential node2.join
 
-      This is the last step of adding a node by hand, after 'btnode request' and 'btrpc node add'. The command \
-      verifies the whole credential before it installs it. With --credential -, it reads standard input. Afterwards, \
-      start the node with 'btnode run'.
+      See docs/clusters.md#add-a-node-without-a-connection.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
 
   @Option(
-    name: .customLong("credential"), help: ArgumentHelp("The output of 'btrpc node add'.", valueName: "file"),
+    name: .customLong("credential"), help: ArgumentHelp("The output of 'btrpc node add', or -.", valueName: "file"),
     completion: .file())
   var joinPackageFile: String
 

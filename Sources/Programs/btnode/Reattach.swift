@@ -12,28 +12,13 @@ struct Reattach: AsyncParsableCommand {
       EXAMPLES:
         btnode reattach --dir nas1 --root-key -
 
-      A site is a directory with a cluster of its own. If you restore the parent cluster from a backup that is older \
-      than the site, the parent no longer knows the site. The site's nodes still have its files, and this command \
-      brings them back.
-
-      Stop the site's nodes, and choose the one that was the leader last. Make the site's directory private, or else \
-      its files stay hidden. Then add the node at its previous path, and reattach it before you start it. For the node \
-      /site/nas1 in the local directory nas1:
-
-        btrpc mkdir -p /site && btrpc chmod 0700 /site
-        btnode request --dir nas1 > req
-        btrpc node add /site/nas1 --services sector,filesystem --request req > ok
-        btnode join --dir nas1 --credential ok
-        btnode reattach --dir nas1 --root-key -
-
-      The node becomes the only member of its cluster, and the files appear within seconds after it starts. Add the \
-      other nodes again, with empty directories.
+      This is the last of several steps. See docs/recovery.md#reattach-a-site.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
 
   @Option(
-    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    help: ArgumentHelp("A file with the root key or recovery code; - asks.", valueName: "file"),
     completion: .file())
   var rootKey: String?
 

@@ -13,15 +13,7 @@ struct Renew: AsyncParsableCommand {
         btnode renew --dir home --profile home/profile
         btnode renew --dir node2 --root-key /media/safe/root-key.pem
 
-      The new certificates must be signed, so you need the owner's profile, another profile with an intermediate CA \
-      for this node, or the domain's root key or recovery code. No node needs to run. If this node is running, it \
-      uses the new certificates within a minute.
-
-      DETAILS:
-      No certificate outlasts its intermediate CA. If that ends soon, renew it first: 'btrpc profile renew --root-key'.
-
-      If this machine has neither such a profile nor the root key, run 'btnode request' here. Then run 'btrpc node \
-      add' with --replace on a machine that has the intermediate CA, and 'btnode join' here.
+      A running node uses the new certificates within a minute. See docs/operating.md#renew-certificates.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
@@ -32,11 +24,11 @@ struct Renew: AsyncParsableCommand {
   var authorityProfile: String?
 
   @Option(
-    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    help: ArgumentHelp("A file with the root key or recovery code; - asks.", valueName: "file"),
     completion: .file())
   var rootKey: String?
 
-  @Option(help: "How many days the certificates are valid (default: as long as the intermediate CA).")
+  @Option(help: "Days of validity (default: as long as the intermediate CA).")
   var days: Int?
 
   func validate() throws {

@@ -13,25 +13,19 @@ struct Request: AsyncParsableCommand {
       EXAMPLES:
         btnode request --dir node2 --listen 10.0.0.2:7777 > node2.request
 
-      This is the first step of adding a node without an invitation code. Send the request, which is not secret, to \
-      the domain's owner or another user with an intermediate CA. That user runs 'btrpc node add' and sends the \
-      output back. Install the output with 'btnode join'.
-
-      DETAILS:
-      If the directory already has a node, the request is for its current keys. Use this to renew a credential when \
-      the intermediate CA is on another machine. There, run 'btrpc node add' with --replace.
+      For an existing node, the request is for its current keys. See docs/clusters.md#add-a-node-without-a-connection.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
 
   @Option(
-    help: ArgumentHelp("Where the node will listen; port 0 chooses a free port.", valueName: "host:port"),
+    help: ArgumentHelp("Where to listen; port 0 chooses a free port.", valueName: "host:port"),
     transform: ListenAddress.parseArgument)
   var listen: ListenAddress?
 
   @Option(
     help: ArgumentHelp(
-      "The address that other machines connect to, if it differs from the one that the node listens on.",
+      "The address that other machines connect to (default: --listen).",
       valueName: "host:port"),
     transform: NetworkAddress.parseArgument)
   var advertise: NetworkAddress?

@@ -17,57 +17,15 @@ struct Restore: AsyncParsableCommand {
         btnode restore --dir node1 --from /mnt/disk/backups --root-key -
         btnode restore --dir node1 --from node1/generation-1 --accept-loss
 
-      Use this if no node of a cluster works any more. To get back only some files, use 'btrpc backup get' instead.
-
-      --from takes a folder of 'btrpc backup', of which the newest backup is used, or one backup file. With --from -, \
-      the command reads standard input. Changes made after the backup are lost. First stop any two-way sync with the \
-      domain: it would undo the newer work in its own copy, too.
-
-      On a new machine, you need only the backup, and the recovery code or the root key from 'btnode setup'. \
-      The command creates DIR, with new keys for the node that made the backup, and a profile for the domain's owner. \
-      It ends with the next steps.
-
-      If the only node's store is too damaged to start, name that store with --from. The command copies its intact \
-      files into a new store, and names the lost ones. It keeps the damaged store, so the disk needs room for both.
-
-      If the command is interrupted, repeat it with the same backup. It keeps the data that it has already copied.
-
-      Root can restore into a directory that belongs to another user, such as the service's. It reads the backup and \
-      the keys as root, and writes as that user.
-
-      DETAILS:
-      The owner's old profile keeps working if you name it with --profile, or if it is beside the root key and was not \
-      replaced later. Otherwise the owner gets new keys, and the old ones are refused. The node keeps the addresses \
-      that you chose for it.
-
-      The root key cannot decrypt key-isolated directories (see 'btrpc help revoke'). For those, you need the owner's \
-      old profile, or another holder of their key, which you name with --key-from. If the owner gets new keys, they \
-      inherit those directories from the old ones, so keep a copy of the new profile for the next restore.
-
-      If the node's directory still exists, the command uses it, along with the root key if that is still there. If it \
-      contains a store, add --set-aside.
-
-      The cluster's other members may have changes that the backup lacks. So the command needs the root key if there \
-      are any, and refuses while one of them answers, unless you add --force. When such a member meets the restored \
-      node, it stops serving, and keeps its store. Then run 'btnode rejoin' on it, or give up the restore. Its log and \
-      'btrpc doctor' explain both. --apart works only in the existing directory of a cluster's only member.
-
-      To test a backup, use 'btrpc backup verify'.
-
-      A backup still contains the users, devices and nodes that were removed or got new keys later. The command keeps \
-      them locked out if the node's existing directory or the newest backup in the same folder records that. It names \
-      them, and --readmit lets one in again. A new directory cannot know of removals after the newest backup, so the \
-      command lists everyone who has access. Use --except for each one that must stay locked out. The node then \
-      replaces the keys that those users and devices held.
-
-      Permissions and the members of shared folders return to their state in the backup. Restoring the root cluster \
-      revokes all links from 'btrpc share link'.
+      Use this if no node of a cluster works any more. Changes made after the backup are lost. First stop any two-way \
+      sync with the domain: it would undo the newer work in its own copy, too. See docs/recovery.md#restore.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
 
   @Option(
-    help: ArgumentHelp("A folder of backups, a backup file, or a store.", valueName: "path"), completion: .file())
+    help: ArgumentHelp("A folder of backups, a backup file, a store, or - for standard input.", valueName: "path"),
+    completion: .file())
   var from: String?
 
   @Option(
@@ -82,13 +40,13 @@ struct Restore: AsyncParsableCommand {
   var force: Bool = false
 
   @Option(
-    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    help: ArgumentHelp("A file with the root key or recovery code; - asks.", valueName: "file"),
     completion: .file())
   var rootKey: String?
 
   @Flag(
     name: .customLong("apart"),
-    help: "Do not begin a new incarnation of the cluster, even if the root key is available.")
+    help: "In the directory of a cluster's only node: do not begin a new incarnation.")
   var keepsIncarnation = false
 
   @Flag(
@@ -104,8 +62,7 @@ struct Restore: AsyncParsableCommand {
   @Option(
     name: .customLong("readmit"),
     help: ArgumentHelp(
-      "Admit this user, device or node of the backup, even if it was removed or got new keys since then; may be "
-        + "repeated.", valueName: "path"))
+      "Undo the later removal or replacement of this user, device or node; may be repeated.", valueName: "path"))
   var readmittedPrincipals: [String] = []
 
   @Option(
@@ -116,8 +73,7 @@ struct Restore: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "On a new machine: the address that other machines connect to, if it differs from the one that the node "
-        + "listens on.", valueName: "host:port"),
+      "On a new machine: the address that other machines connect to.", valueName: "host:port"),
     transform: NetworkAddress.parseArgument)
   var advertise: NetworkAddress?
 

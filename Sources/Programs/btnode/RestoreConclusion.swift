@@ -109,7 +109,7 @@ struct RestoreConclusion: Codable {
       """)
     if let site = self.site {
       let command: String = "\(btrpc) check --remove \(ShellWord.quoted(site))"
-      Output.line(Terminal.escaped("Names of lost files: \(command), before you create files there"))
+      Output.line(Terminal.escaped("Names of lost files: \(command), once the node runs"))
     }
     if let node = self.newNode {
       Output.line(

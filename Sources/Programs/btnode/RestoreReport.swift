@@ -52,7 +52,7 @@ struct RestoreReport {
     if !result.source.isStore {
       self.lines.append("permissions and members of shared folders are those of the backup: repeat later changes")
       self.lines.append(
-        "sites that were delegated after the backup are missing, if there were any: see 'btnode help reattach'")
+        "sites that were added after the backup are missing, if there were any: see docs/recovery.md#reattach-a-site")
     }
     if backup.generation == 1 { self.lines.append("all links for outsiders have ended, if there were any") }
     self.addPrincipals()

@@ -11,8 +11,8 @@ struct RootKeyDestination: ParsableArguments {
   @Option(
     name: .customLong("root-key-to"),
     help: ArgumentHelp(
-      "For a new domain: write the root key only to this new file, for example on a USB stick (default: show a "
-        + "recovery code at the terminal).", valueName: "file"), completion: .file())
+      "Write a new domain's root key to this file, instead of showing a recovery code.", valueName: "file"),
+    completion: .file())
   var path: String?
 
   func validate() throws {

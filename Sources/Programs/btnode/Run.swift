@@ -17,34 +17,8 @@ struct Run: AsyncParsableCommand {
         btnode run --dir home
         btnode run --dir home --log-level debug --grace 30s
 
-      The node runs in the foreground, and logs to standard error. When it is ready, it prints one line on standard \
-      output: 'ready', the domain's id, the node's path and its address. Ctrl-C or SIGTERM shuts it down cleanly.
-
-      Each setting is taken from the first of these sources that has it: an option, the environment (such as \
-      BLOCKTREE_LOG_LEVEL), the file of --config (such as {"log": {"level": "debug"}}), and DIR/node.json. The \
-      settings are:
-
-        listen, advertise, dns.name, dns.servers, threads, log.level, log.format,
-        shutdown.graceSeconds, metrics.listen, traces.endpoint, traces.ratio,
-        traces.paths, cluster.heartbeatMilliseconds, cluster.leases, cluster.seeds,
-        scrub.rateBytes, scrub.intervalHours, limits.connections, limits.idleSeconds
-
-      DETAILS:
-      Without traces.endpoint, the node sends traces to OTEL_EXPORTER_OTLP_ENDPOINT, if that is set. If advertise is \
-      the same address as listen, it changes along with listen. SIGHUP only writes a line to the log.
-
-      The node tells systemd that it is ready and alive (sd_notify). A node that is waiting for other nodes also \
-      counts as ready, and its systemd status says what it is waiting for.
-
-      --grace is rounded up to whole seconds. If a write cannot be committed during shutdown, the node stops two \
-      seconds after the grace period. The client gets no confirmation, but the write may still take effect later.
-
-      To call the node with another gRPC client, tell that client to expect the TLS name that 'btrpc forward' prints:
-
-        buf curl --protocol grpc --cacert DIR/root.pem --servername NAME \\
-          https://HOST:PORT/grpc.health.v1.Health/Check
-
-      To call as the owner, add --cert DIR/profile/credential.pem --key DIR/profile/key.pem.
+      The node logs to standard error. On standard output, it prints 'ready', the domain's id, its path and its \
+      address. See docs/settings.md.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption

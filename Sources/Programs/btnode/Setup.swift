@@ -17,24 +17,12 @@ struct Setup: AsyncParsableCommand {
         sudo btnode setup --new --root-key-to /media/stick/root-key.pem
         btnode setup --code K7QM-4XRP-9WTN-2HVCT@10.0.0.2 --dir node2
 
-      The command asks for an invitation code. On your first machine, press Enter to create a new domain. To join an \
-      existing domain, enter the code that 'btrpc node invite' shows on the owner's machine. --new and --code \
-      skip this question.
-
-      For a new domain, the command shows a recovery code, and continues when you have written it down and retyped it. \
-      The code stands for the domain's root key, which is not stored on this machine. You need it to restore a backup, \
-      and anyone who has it controls the domain. Without a terminal, and in a container, name a file for the root key \
-      with --root-key-to.
-
-      If you are root, and systemd and the Blocktree package are installed, the node starts now and at every boot. \
-      Otherwise, the output shows the command that starts it. The output also shows how to do the same setup by hand.
-
-      A repeated setup names the node that it finds, changes nothing, and exits with status 1. A script can skip the \
-      command if DIR/credential exists.
+      For a new domain, the command shows a recovery code. Write it down: you need it to restore a backup, and anyone \
+      who has it controls the domain. See docs/install.md.
       """)
 
   @Option(
-    help: "The code that 'btrpc node invite' shows, or '-' to read it from standard input (default: ask for it).")
+    help: "The code from 'btrpc node invite', or - for standard input (default: ask).")
   var code: String?
 
   @Flag(help: "Create a new domain.")
@@ -61,10 +49,10 @@ struct Setup: AsyncParsableCommand {
     transform: NetworkAddress.parseArgument)
   var advertise: NetworkAddress?
 
-  @Option(help: "For a new domain: the name of this node, in the root directory (default: node1).")
+  @Option(help: "For a new domain: this node's name (default: node1).")
   var name: String?
 
-  @Option(help: "For a new domain: the name of the user, in the root directory (default: owner).")
+  @Option(help: "For a new domain: the owner's name (default: owner).")
   var user: String?
 
   @OptionGroup var rootKey: RootKeyDestination

@@ -9,7 +9,7 @@ struct ClusterScope: ParsableArguments {
   @Option(
     name: [.customLong("path"), .customLong("scope")],
     help: ArgumentHelp(
-      "The cluster that stores new files of this directory (default: the cluster of the profile's first node).",
+      "The cluster that stores this directory's new files (default: the profile's).",
       valueName: "path"), completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 

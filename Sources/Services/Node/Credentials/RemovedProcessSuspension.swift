@@ -61,7 +61,7 @@ struct RemovedProcessSuspension: Sendable {
   /// Longer than `interval`, because a removed process is rarely added again.
   private static let intervalWhileRemoved = Duration.seconds(5)
   private static let remedy: String =
-    "stop it if it was removed, or see 'btnode help reattach' if the parent was restored"
+    "stop it if it was removed, or see docs/recovery.md#reattach-a-site if the parent was restored"
 
   func run() async {
     await Worker("serving its directory", every: Self.interval).run(reportingTo: self.jobs) { round in

@@ -16,14 +16,9 @@ struct BackupCommand: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         btrpc backup schedule /mnt/disk/backups --keep-daily 7 --keep-weekly 4
-        btrpc backup create /mnt/disk/backups
         btrpc backup get /mnt/disk/backups /home/ann/letter.txt --at yesterday
 
-      Backups go to a target: a folder on this machine, or a directory in another domain. A site's backups can also go \
-      to a directory outside the site. Backups are incremental, so unchanged data is neither sent nor stored again. \
-      Each backup can still be restored on its own.
-
-      To restore some files, use 'btrpc backup get'. To restore a whole domain, use 'btnode restore'.
+      To restore a whole domain, use 'btnode restore'. See docs/backups.md.
       """,
     subcommands: [
       BackupCreate.self, BackupList.self, BackupGet.self, BackupVerify.self, BackupPrune.self, BackupRemove.self,
@@ -39,25 +34,10 @@ struct BackupCreate: ClientCommand {
     discussion: """
       EXAMPLES:
         btrpc backup create /mnt/disk/backups
-        btrpc backup create /mnt/disk/backups --except /site-b
         btrpc backup create --path /site-b bt:///home/backups
 
-      The first backup creates the target, and later ones add only changed data. If a backup is interrupted, the next \
-      one continues it. Only the owner of the cluster's directory can create backups.
-
-      Without --path, the command backs up the profile's cluster, and then each site below it. If a cluster fails, the \
-      others still get their backups, and the exit status is 1.
-
-      DETAILS:
-      Your profile remembers each target. If the folder is empty later, the command assumes that the disk is \
-      unplugged, and fails. Use --new-target to start again there.
-
-      To store backups in another domain, use a target such as bt://DOMAIN/people/ann/backups, and name your profile \
-      for that domain with --target-profile.
-
-      A node serves one backup at a time, and aborts it if the receiver accepts no data for a minute. In JSON, \
-      readBytes is the amount that the node has read, and mayBeStale marks a backup that may lack recent changes. The \
-      field sites has the backups of the sites.
+      Without --path, the command backs up the profile's cluster and each site below it. \
+      See docs/backups.md#back-up-by-hand.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -229,14 +209,7 @@ struct BackupList: AsyncParsableCommand {
         btrpc backup list /mnt/disk/backups /home/ann --at 2026-12-20
         btrpc backup list /mnt/disk/backups /home/ann/letter.txt --versions
 
-      With only a target, the command lists its backups, oldest first. With a path, it shows that directory or file as \
-      it was in the backup. For this, you need the same keys as for 'btrpc backup get'.
-
-      DETAILS:
-      Damaged and stale backups are marked. In JSON, they have isDamaged and mayBeStale.
-
-      With a path, the exit status is also 1 if a newer backup was skipped because it is damaged, or if --versions \
-      could not search all backups. Use --id to choose a backup without skipping any.
+      See docs/backups.md#get-files-back.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -339,27 +312,9 @@ struct BackupVerify: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         btrpc backup verify /mnt/disk/backups
-        btrpc backup verify /mnt/disk/backups 2026-12-22T02-00-05Z
         btrpc backup verify /mnt/disk/backups --root-key /media/stick/root-key.pem
 
-      The command reads all stored data. It restores each cluster's latest backup, or the one that you name, into a \
-      temporary directory, and checks that each file has all of its data. No node needs to run. With --root-key, it \
-      also checks that this key opens the backup, and lists the key-isolated directories that also need a profile.
-
-      The exit status is 1 if something is damaged. 'btrpc doctor' also reports a failed test restore. The status is \
-      also 1 if the test restore could not run, which says nothing about the backup. In JSON, hasVerdict is then false.
-
-      DETAILS:
-      The test restore checks the data without keeping it, so it needs free space only for the index.
-
-      Damaged chunks are set aside. The next backup stores them again if the cluster still has the data, which repairs \
-      all backups that use them.
-
-      On a read-only target, damage is only reported, and the test restore is not recorded. In JSON, staleBackups \
-      lists the backups that may lack recent changes.
-
-      A backup cannot have data that the cluster had already lost. The command names such files, and isComplete is \
-      false in JSON, but the exit status is 0.
+      The command reads all stored data, and needs no running node. See docs/backups-reference.md#results.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -370,14 +325,13 @@ struct BackupVerify: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "A directory with free space for the test restore's index (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
+      "Space for the test restore (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
     completion: .directory)
   var temporary: String?
 
   @Option(
     help: ArgumentHelp(
-      "Also test the root key or recovery code in this file, and list the directories that it does not open; - asks for "
-        + "the code.", valueName: "file"),
+      "Also test the root key or recovery code in this file; - asks.", valueName: "file"),
     completion: .file())
   var rootKey: String?
 
@@ -601,13 +555,7 @@ struct BackupExport: AsyncParsableCommand {
         btrpc backup export bt:///home/backups saved.backup
         btrpc backup export /mnt/disk/backups - | zstd > saved.zst
 
-      Use this to carry a backup elsewhere. You also need it to restore a backup that is stored in a domain, because \
-      'btnode restore' reads only local files. A file holds one cluster. The command exports the root cluster's \
-      latest backup, and names those of the sites, which you can export with --id.
-
-      DETAILS:
-      The file has the format of 'btrpc cluster backup'. If a newer backup was skipped because it is damaged, the file \
-      is still written, but the exit status is 1.
+      See docs/backups.md#back-up-by-hand.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -17,24 +17,7 @@ struct BackupGet: AsyncParsableCommand {
         btrpc backup get /mnt/disk/backups /home/ann/photos restored
         btrpc backup get /mnt/disk/backups /plan.txt - | less
 
-      The command uses the latest backup, unless you choose another with --at or --id. It changes nothing in the \
-      domain, and needs no running node. Directories are copied with their contents, permissions and modification times.
-
-      Backups are encrypted, so you need a key. The owner of / has the key for all files, and can give other users a \
-      key with 'btrpc grant --key'. File permissions are not checked.
-
-      DETAILS:
-      The command reads only the parts of the backup that it needs. Existing local directories keep their permissions.
-
-      The target can also be a single file from 'btrpc cluster backup' or 'btrpc backup export'. For a target in \
-      another domain, add --target-profile.
-
-      Looking up a path needs the key of /. If you have only the key of a directory, name the directory and its id \
-      with --directory. Without that option, the command searches all records, and lists the possible ids.
-
-      A day or a minute in --at means the end of that day or minute. --at also accepts the times that --json prints.
-
-      The exit status is 1 if a file could not be copied, or if a newer backup was skipped because it is damaged.
+      The command needs no running node. See docs/backups.md#get-files-back.
       """)
 
   @OptionGroup var options: GlobalOptions

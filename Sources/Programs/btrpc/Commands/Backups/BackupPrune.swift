@@ -16,19 +16,8 @@ struct BackupPrune: AsyncParsableCommand {
         btrpc backup prune /mnt/disk/backups --keep-daily 7 --keep-weekly 4
         btrpc backup prune /mnt/disk/backups --keep-last 3 --dry-run
 
-      The options say which backups to keep. For example, --keep-daily 7 keeps the last backup of each of the last \
-      seven days that have one. Hours, days, weeks, months and years are in UTC. The latest backup is always kept. Use \
-      --dry-run to see the result first.
-
-      DETAILS:
-      Each cluster's backups are counted separately. For each kept backup of a site (a directory with its own \
-      cluster), the root cluster's backups just before and after it are also kept, because they have the site's keys.
-
-      A damaged or stale backup is never kept in place of a better one. The last backup with no missing data is always \
-      kept, and so is the one that is furthest in the cluster's Raft log. The last backup before a restore or a \
-      recovery stays until you remove it with 'btrpc backup remove'.
-
-      Backups that are dated in the future are counted separately, because this machine's clock may be wrong.
+      --keep-daily 7 keeps the last backup of each of the last seven days that have one. \
+      See docs/backups-reference.md#retention.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -64,8 +53,7 @@ struct BackupRemove: AsyncParsableCommand {
       EXAMPLES:
         btrpc backup remove /mnt/disk/backups 2026-12-22T02-00-05Z
 
-      'btrpc backup list' shows the names. The other backups stay complete. To remove old backups by a rule, use \
-      'btrpc backup prune'.
+      The other backups stay complete.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -10,8 +10,7 @@ internal import Trust
 struct BackupReadingOptions: ParsableArguments {
   @Option(
     help: ArgumentHelp(
-      "Use the last backup made by this time: yesterday, 2026-12-20, 2026-12-20T14:30, or 3d for three days ago "
-        + "(default: the last of all).",
+      "Use the last backup by then: yesterday, 2026-12-20, 2026-12-20T14:30 or 3d (default: the latest).",
       valueName: "time"))
   var at: TimeOrName?
 
@@ -20,22 +19,21 @@ struct BackupReadingOptions: ParsableArguments {
 
   @Option(
     help: ArgumentHelp(
-      "Another target to read, if it has the backups of a directory with nodes of its own; may be repeated.",
+      "Another target, with a site's backups; may be repeated.",
       valueName: "target"),
     completion: .directory)
   var with: [BackupTarget] = []
 
   @Option(
     help: ArgumentHelp(
-      "Read with the root key or recovery code in this file, instead of your own key; - asks for the code.",
+      "Read with the root key or recovery code in this file; - asks.",
       valueName: "file"),
     completion: .file())
   var rootKey: String?
 
   @Option(
     help: ArgumentHelp(
-      "If you do not have the key of /, a directory whose key you have, and its id, such as /projects=1:42; may be "
-        + "repeated.",
+      "A directory whose key you have, such as /projects=1:42; may be repeated.",
       valueName: "path=id"))
   var directory: [IdentifiedPath] = []
 

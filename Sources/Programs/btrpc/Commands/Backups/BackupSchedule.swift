@@ -19,25 +19,8 @@ struct BackupSchedule: AsyncParsableCommand {
         btrpc backup schedule /mnt/disk/backups --every hour --keep-hourly 24 --except /site-b
         btrpc backup schedule
 
-      A schedule says where backups go, how often they are created, and how long they are kept. Without --path, it \
-      covers the profile's cluster and all sites below it, including those that you add later.
-
-      The command enables a systemd timer, which runs 'btrpc backup run' for this profile every 15 minutes, even while \
-      you are logged out. If that is impossible, it saves the schedule, prints a line for cron, and fails. To use cron \
-      from the start, add --no-timer.
-
-      Each hour, day or week (in UTC) gets one backup. A missed backup is created as soon as the machine and the \
-      target are available. 'btrpc doctor' reports problems.
-
-      DETAILS:
-      For an existing schedule, only the options that you give change. Remove a rule with 0, as in --keep-weekly 0, \
-      and the whole schedule with --remove. --except replaces the list of excluded sites. A change leaves timers \
-      alone, but a command that changes nothing enables the timer again.
-
-      'btrpc doctor' fails for a cluster that no schedule of the profile covers or excludes. So --except also works \
-      with --path, to say that a cluster needs no backups from this profile.
-
-      If several machines have the same schedule, only one of them creates each backup.
+      A schedule also deletes old backups. For an existing schedule, only the options that you give change, and 0 \
+      removes a --keep rule. See docs/backups.md#schedule-backups.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -49,7 +32,7 @@ struct BackupSchedule: AsyncParsableCommand {
   var target: BackupTarget?
 
   @Option(
-    help: ArgumentHelp("For a directory of another domain: the profile to use there.", valueName: "dir"),
+    help: ArgumentHelp("Your profile for the target's domain.", valueName: "dir"),
     completion: .directory)
   var targetProfile: String?
 
@@ -71,14 +54,14 @@ struct BackupSchedule: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "A directory with enough free space for the test restore (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
+      "Space for the test restore (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
     completion: .directory)
   var temporary: String?
 
   @Flag(name: .customLong("remove"), help: "Stop the scheduled backups to this target. Existing backups stay.")
   var removesSchedule = false
 
-  @Flag(help: "Only save the schedule. You must run 'btrpc backup run' regularly, for example from cron.")
+  @Flag(help: "Only save the schedule, for 'btrpc backup run' from cron.")
   var noTimer: Bool = false
 
   func validate() throws {
@@ -263,11 +246,7 @@ struct ScheduledBackupRun: ClientCommand {
         btrpc backup run
         btrpc backup run --metrics /var/lib/prometheus/node-exporter/backups.prom
 
-      The timer of 'btrpc backup schedule' runs this, or cron. It does nothing if nothing is due. If a target or a \
-      site is unavailable, the other backups are still made. The exit status is 1 if any of the work failed.
-
-      --metrics writes the times of the last backups and test restores to a file for Prometheus's node exporter. The \
-      package has alerts for them.
+      A timer or cron runs this command. See docs/backups.md#when-a-backup-fails.
       """)
 
   @OptionGroup var options: GlobalOptions

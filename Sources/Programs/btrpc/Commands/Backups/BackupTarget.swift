@@ -89,7 +89,7 @@ package enum BackupTarget: Hashable, Sendable, ExpressibleByArgument {
 
 /// The option of commands that can create a target.
 struct NewTargetOption: ParsableArguments {
-  @Flag(help: "Use an empty folder or another disk, although the profile knows a different target at this path.")
+  @Flag(help: "Accept an empty folder or another disk at a known path.")
   var newTarget: Bool = false
 
   var admission: RememberedTarget.Admission { self.newTarget ? .newTarget : .firstUse }
@@ -99,12 +99,12 @@ struct NewTargetOption: ParsableArguments {
 struct BackupTargetOptions: ParsableArguments {
   @Argument(
     help: ArgumentHelp(
-      "Where backups are kept: a folder of this machine, bt:///PATH for a directory of this domain, or bt://DOMAIN/PATH.",
+      "The folder of backups: local, bt:///PATH or bt://DOMAIN/PATH.",
       valueName: "target"), completion: .directory)
   var target: BackupTarget
 
   @Option(
-    help: ArgumentHelp("For a directory of another domain: the profile to use there.", valueName: "dir"),
+    help: ArgumentHelp("Your profile for the target's domain.", valueName: "dir"),
     completion: .directory)
   var targetProfile: String?
 

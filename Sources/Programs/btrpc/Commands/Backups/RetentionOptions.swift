@@ -5,17 +5,17 @@ internal import ArgumentParser
 
 /// The command-line options for `BackupRetention`.
 struct RetentionOptions: ParsableArguments {
-  @Option(help: ArgumentHelp("Keep this many of the latest backups.", valueName: "n"))
+  @Option(help: ArgumentHelp("Keep the latest n backups.", valueName: "n"))
   var keepLast: Int?
-  @Option(help: ArgumentHelp("Keep the last backup of each hour, for this many hours.", valueName: "n"))
+  @Option(help: ArgumentHelp("Keep n hourly backups.", valueName: "n"))
   var keepHourly: Int?
-  @Option(help: ArgumentHelp("Keep the last backup of each day, for this many days.", valueName: "n"))
+  @Option(help: ArgumentHelp("Keep n daily backups.", valueName: "n"))
   var keepDaily: Int?
-  @Option(help: ArgumentHelp("Keep the last backup of each week, for this many weeks.", valueName: "n"))
+  @Option(help: ArgumentHelp("Keep n weekly backups.", valueName: "n"))
   var keepWeekly: Int?
-  @Option(help: ArgumentHelp("Keep the last backup of each month, for this many months.", valueName: "n"))
+  @Option(help: ArgumentHelp("Keep n monthly backups.", valueName: "n"))
   var keepMonthly: Int?
-  @Option(help: ArgumentHelp("Keep the last backup of each year, for this many years.", valueName: "n"))
+  @Option(help: ArgumentHelp("Keep n yearly backups.", valueName: "n"))
   var keepYearly: Int?
 
   private static let countMax = 100_000

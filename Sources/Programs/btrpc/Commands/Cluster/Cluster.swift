@@ -15,8 +15,7 @@ struct ClusterCommand: AsyncParsableCommand {
         btrpc cluster status
         btrpc cluster scrub --wait
 
-      The nodes of a cluster replicate their data with Raft. One of them is the leader, and a write succeeds once a \
-      quorum (more than half of the nodes) has stored it. If the domain has several clusters, choose one with --path.
+      See docs/clusters.md.
       """,
     subcommands: [
       ClusterStatusCommand.self,
@@ -38,8 +37,7 @@ struct ClusterTransfer: ClientCommand {
         btrpc cluster transfer
         btrpc cluster transfer --to /node2
 
-      Clients notice only a short delay. You do not need this before you stop a node, because a leader hands over \
-      automatically when it shuts down. Only the owner of the cluster's directory can do this.
+      See docs/clusters.md#node-failure.
       """)
 
   @OptionGroup var options: GlobalOptions

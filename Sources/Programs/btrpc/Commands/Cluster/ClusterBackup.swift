@@ -15,16 +15,7 @@ struct ClusterBackup: ClientCommand {
         btrpc cluster backup cluster.backup
         btrpc cluster backup - | zstd > cluster.zst
 
-      The file is a consistent snapshot of the encrypted data, signed records and certificates. It contains no keys, \
-      so also keep the recovery code or the root key from 'btnode setup' safe. With both, 'btnode \
-      restore' can restore the domain on any machine.
-
-      For regular, incremental backups, use 'btrpc backup' instead. Only the owner of the cluster's directory can do \
-      this.
-
-      DETAILS:
-      The backup is written as FILE.partial, which only you can read, and renamed when it is completely on disk. An \
-      existing FILE is not replaced. 'btrpc cluster verify-backup' checks the file.
+      To restore the file, you also need the recovery code or the root key. See docs/backups.md#back-up-by-hand.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -78,8 +69,7 @@ struct ClusterVerifyBackup: AsyncParsableCommand {
         btrpc cluster verify-backup cluster.backup
         zstd -d < cluster.zst | btrpc cluster verify-backup -
 
-      The command checks that the file is complete and undamaged. No node needs to run. It does not check signatures \
-      and keys. To check those, restore the backup and run 'btrpc sector verify'.
+      The command checks that the file is complete and undamaged, but not its signatures and keys.
       """)
 
   @OptionGroup var options: GlobalOptions

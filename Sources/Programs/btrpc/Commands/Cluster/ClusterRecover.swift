@@ -16,31 +16,14 @@ struct ClusterRecover: ClientCommand {
         btrpc --address 10.0.0.3:7777 cluster recover
         btrpc --address 10.0.0.3:7777 cluster recover --root-key -
 
-      A cluster stops without a quorum, and continues when enough nodes come back. Use this command only if they never \
-      will. It lets the node at --address continue alone, with the data that it has.
-
-      First run the command without --root-key. It then changes nothing, and shows the remaining nodes. Choose the one \
-      with the longest Raft log, and run the command again with the recovery code or the root key. Every confirmed \
-      change was stored by a quorum, so with that node you lose only the changes that no remaining node has.
-
-      Storage-only nodes cannot serve files by themselves. If only such nodes remain, the command prints the steps \
-      that bring the files back.
-
-      DETAILS:
-      If other nodes come back, they discard their data as soon as one of them reaches the recovered node, and copy \
-      its data. They keep the old store beside the new one, as generation-1.superseded-... Lost nodes stay on the list \
-      of members until 'btrpc node remove'.
-
-      If the recovered node's store is later rolled back to before the recovery, the node refuses to start. Move the \
-      store away, and let the node rejoin. If it is the only node, restore a backup. If you have no backup, keep the \
-      store and remove completedRecovery from node.json. The node then repeats the recovery, and all later changes are \
-      lost.
+      Use this only if the missing nodes are stopped for good. Changes that only they have are lost. Without \
+      --root-key, the command only compares the remaining nodes. See docs/recovery.md#most-nodes-are-lost.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Option(
-    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    help: ArgumentHelp("A file with the root key or recovery code; - asks.", valueName: "file"),
     completion: .file())
   var rootKey: String?
 

@@ -14,19 +14,10 @@ struct ClusterScrub: ClientCommand {
     discussion: """
       EXAMPLES:
         btrpc cluster scrub --wait
-        btrpc cluster scrub --path /site-b
         btrpc cluster scrub --rate 100 --address 192.0.2.7:7777
 
-      Each node slowly verifies its own data once a week, and repairs damage from the other nodes. This command starts \
-      such a pass now, on all nodes or only on the one at --address. 'btrpc cluster status' shows the progress, and \
-      any damage that cannot be repaired.
-
-      With --wait, the command returns when all nodes are done, with exit status 1 if damage remains. Only the owner \
-      of the cluster's directory can do this.
-
-      DETAILS:
-      The weekly pass reads 8 MiB/s, or faster if it must to finish within six days. After a restart, it continues up \
-      to eight times as fast to make up for lost time.
+      With --address, only that node is scrubbed. With --wait, the exit status is 1 if damage remains. \
+      See docs/recovery.md#damaged-data.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -16,21 +16,8 @@ struct ClusterStatusCommand: ClientCommand {
       EXAMPLES:
         btrpc cluster status
         btrpc cluster status --path /site-b
-        btrpc --json cluster status | jq '.members[] | select(.lag > 1000).process'
 
-      A healthy cluster has one leader, and followers with little or no lag. The columns that need explaining are:
-
-        Lag        Raft log entries that the node has not yet confirmed
-        Heard      time since the leader last heard from the node
-        Applied    the last log entry that the node has applied
-        Scrubbed   when the node last verified all its data
-
-      DETAILS:
-      Only a leader knows Lag and Heard. Each node reports the other columns itself, and they are empty if it does not \
-      respond within two seconds.
-
-      The progress of a node that is catching up (catchUp in JSON) includes the data that it already has. It stays at \
-      0 until the records of all files are compared.
+      See docs/clusters.md#cluster-status.
       """)
 
   @OptionGroup var options: GlobalOptions

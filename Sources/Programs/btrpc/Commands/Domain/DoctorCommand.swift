@@ -13,33 +13,15 @@ struct DoctorCommand: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         btrpc doctor
-        btrpc doctor /site-b
         btrpc --json doctor | jq '.findings[] | select(.severity == "critical")'
 
-      Run this first when something seems wrong. It checks each node's connection, Raft role, disk, data, \
-      certificates, clock, release and tasks, and it checks scheduled backups. It changes nothing.
-
-      The most urgent problem comes first, with a command that fixes it. Replace the words in capitals before you run \
-      that command.
-
-      The exit status is 1 if something is wrong. It is 0 if there are only remarks, or none.
-
-      DETAILS:
-      The command reports nodes, users, devices, logins and programs whose certificates expire within a month. It also \
-      reports clocks that differ by more than two seconds, and nodes that are reachable only through a relay. Remarks \
-      cover anonymous access, exceeded quotas, and files that left the trash early in the last seven days.
-
-      It also names background jobs that have been failing for ten seconds, unless they are only waiting for a leader \
-      or another node. Gateways report no jobs. Only owners see quotas, tasks and the errors of jobs.
-
-      The command finds the nodes in all directories that you can read. If a check fails, it says so on standard \
-      error, or in the JSON field omissions, and the exit status is 1.
+      The command changes nothing. See docs/operating.md#run-the-doctor.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Argument(
-    help: "Also check the nodes at and below this directory, not only those in the profile (default: /).",
+    help: "Where to look for nodes, besides the profile (default: /).",
     completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 

@@ -14,13 +14,8 @@ struct FindProcessesCommand: AsyncParsableCommand {
         btrpc find nearest --scope /home/ann --service filesystem
         btrpc find contained --scope /site-b
 
-      This is the lookup that clients use for service discovery. To search for files instead, use 'btrpc tree' or a \
-      mount.
-
-      DETAILS:
-      You need permission to read the scope. The result includes every credential that names the service, even if its \
-      program is not running. It is marked as stale if a node does not respond within two seconds. Clients cache it \
-      for two seconds.
+      The result includes programs that are not running. The exit status is 1 if it is empty. \
+      See docs/delegation.md#discovery.
       """,
     subcommands: [FindProcessesInDirectory.self, FindNearestProcesses.self])
 }
@@ -77,8 +72,6 @@ struct FindProcessesInDirectory: ClientCommand {
     discussion: """
       EXAMPLES:
         btrpc find contained --scope /site-b --service sector
-
-      The command looks neither above nor below the directory. The exit status is 1 if it finds nothing.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -97,11 +90,9 @@ struct FindNearestProcesses: ClientCommand {
     abstract: "Find the nodes and programs that are nearest to a path.",
     discussion: """
       EXAMPLES:
-        btrpc find nearest --scope /site-b/home/ann --service filesystem
         btrpc find nearest --scope /site-b --service filesystem --explain
 
-      The command goes up from the path, and stops at the first directory that has a match. With --service filesystem, \
-      it shows which nodes serve a file. The exit status is 1 if it finds nothing.
+      The search goes up from the path to the first directory with a match.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -215,8 +206,7 @@ struct RoutesCommand: ClientCommand {
         btrpc routes
         btrpc --address 10.0.0.3:7777 --json routes | jq -r '.routes[].scope'
 
-      Use this to debug service discovery. Choose the node with --address. Only the owner of the directory that \
-      contains the node's credential can do this.
+      See docs/delegation.md#discovery.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -14,32 +14,21 @@ struct ForwardCommand: ClientCommand {
     abstract: "Forward a local port to one node, for any gRPC client.",
     discussion: """
       EXAMPLES:
-        btrpc forward /site-b/nas1
         btrpc forward /site-b/nas1 --port 7001
         btrpc forward /site-b/nas1 -- python3 client.py
 
-      The node can be behind NAT: btrpc reaches it through a relay if necessary. TLS runs between your client and the \
-      node, so btrpc cannot read the calls. If you do not need that, 'btrpc connect' is simpler.
-
-      The client must verify the node's certificate with the profile's root.pem, and expect the printed TLS name \
-      instead of the host name. To identify itself, it can use the profile's credential.pem and key.pem. Without a \
-      client certificate, it is anonymous.
-
-      DETAILS:
-      The port stays open until Ctrl-C or SIGTERM. If the node moves or restarts, new connections find it again.
-
-      With a command after --, the port is open while the command runs, and btrpc returns its exit status. The command \
-      gets the address in BLOCKTREE_FORWARD_ADDRESS, and the TLS name in BLOCKTREE_FORWARD_TLS_NAME.
+      A command after -- gets BLOCKTREE_FORWARD_ADDRESS and BLOCKTREE_FORWARD_TLS_NAME, and btrpc returns its exit \
+      status. See docs/firewalls.md#reach-a-node-behind-nat-with-any-grpc-client.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Option(help: ArgumentHelp("Listen on this port (default: any free port).", valueName: "number"))
+  @Option(help: ArgumentHelp("Listen on this port; 0 chooses a free one.", valueName: "number"))
   var port: UInt16 = 0
 
   @Option(
     help: ArgumentHelp(
-      "Listen at this address of the machine. With 0.0.0.0, other machines can use the port, too.", valueName: "host"))
+      "Listen at this address; 0.0.0.0 admits other machines.", valueName: "host"))
   var bind = "127.0.0.1"
 
   @Argument(

@@ -14,9 +14,7 @@ struct ConnectionsCommand: ClientCommand {
         btrpc links
         btrpc --json links /node2 | jq '.connections[] | select(.kind == "relayed")'
 
-      Use this to see whether a node behind NAT is connected directly or through a relay. Without a path, the command \
-      asks the first node that responds. Only the owner of the directory that contains the node's credential can do \
-      this.
+      See docs/firewalls.md#a-relay.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -14,10 +14,6 @@ struct ProcessStatusCommand: ClientCommand {
       EXAMPLES:
         btrpc status
         btrpc --address 10.0.0.3:7777 status
-        btrpc --json status | jq .diskBytesFree
-
-      The command describes the first node that responds, or the one at --address. For all nodes of a cluster, use \
-      'btrpc cluster status'.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -15,14 +15,9 @@ struct TasksCommand: ClientCommand {
       EXAMPLES:
         btrpc tasks
         btrpc tasks /projects --wait
-        btrpc --json tasks | jq '.[] | select(.problem) | .problem'
 
-      'btrpc revoke', 'btrpc rekey' and 'btrpc node drain' leave work that the nodes do in the background. So does \
-      taking other users' files out of a shared folder. This command shows the running and recently finished tasks at \
-      or below a path, except those of sites further down. Only the owner of the path or of / can do this.
-
-      With --wait, it returns when all running tasks have ended. The exit status is 1 if any of them is incomplete, or \
-      if files that have left a shared folder do not fit their new owner's quota.
+      Tasks finish work such as 'btrpc rekey'. Sites below the path are left out. With --wait, the exit status is 1 if \
+      a task is incomplete, or if files that have left a shared folder exceed their new owner's quota.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -86,23 +81,7 @@ struct ClusterDrain: ClientCommand {
         btrpc node drain /site-b --wait
         btrpc node drain /site-b --cancel
 
-      Use this before you remove the last nodes of a directory. The parent's nodes move the data in the background; \
-      'btrpc tasks' shows the progress. You can read and write files meanwhile, and writes pause only briefly at the \
-      end. Afterwards, remove each node with 'btrpc node remove'.
-
-      Only the owner of the directory or of / can do this.
-
-      DETAILS:
-      With --wait, the exit status is 1 if the move was cancelled or is incomplete.
-
-      Both clusters must have the same sector size, and the data must fit within the parent cluster's quotas. The \
-      directory keeps its own quotas, and the command names any that end or change.
-
-      The move never empties the trash to make the data fit. If the data stops fitting, the move deletes its copies \
-      and waits, and 'btrpc tasks' names the quota. Free some space, raise the quota, or cancel.
-
-      Locks in the directory are lost. Their holders must stop first, which extends the final pause by up to ten \
-      seconds. 'btrpc watch' reports 'lost' or 'names', and continues.
+      With --wait, the exit status is 1 if the move was cancelled or is incomplete. See docs/sites.md#remove-a-site.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -14,17 +14,9 @@ struct FindBrokenNames: ClientCommand {
       EXAMPLES:
         btrpc check
         btrpc check --remove /home/ann
-        btrpc --json check / | jq -r '.[] | select(.problem == "missing") | .path'
 
-      The command checks a directory, and everything below it that you may list. It reads only the files for which \
-      'btrpc cluster status' shows damage. So run 'btrpc cluster scrub --wait' first, which looks for damage on the \
-      disks.
-
-      DETAILS:
-      If the cluster's status cannot list all damage, the command reads all files of that cluster. Symbolic links are \
-      not followed.
-
-      The exit status is 0 if nothing is wrong or all problems were removed, and 1 if problems remain.
+      Run 'btrpc cluster scrub --wait' first: this command reads only the files with known damage. The exit status is \
+      1 if problems remain. See docs/recovery.md#damaged-data.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -16,9 +16,7 @@ struct ProcessList: ClientCommand {
         btrpc node list
         btrpc --json node list /site-b | jq -r '.[].addresses[]'
 
-      The list shows the services and addresses in each credential, whether the node is running or not. To see which \
-      nodes are up, use 'btrpc cluster status'. If a site does not answer, the command lists the other nodes, names \
-      the site, and exits with status 1.
+      The list includes stopped nodes. The exit status is 1 if a site does not answer.
       """)
 
   @OptionGroup var options: GlobalOptions

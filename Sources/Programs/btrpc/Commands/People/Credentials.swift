@@ -14,10 +14,8 @@ struct ProcessCommand: AsyncParsableCommand {
       EXAMPLES:
         btrpc node invite /node2
         btrpc node list
-        btrpc node remove /node2
 
-      A node is a running btnode. The commands 'add', 'list' and 'remove' also manage other programs that have a \
-      credential, such as your own services.
+      'add', 'list' and 'remove' also manage other programs that have a credential. See docs/clusters.md.
       """,
     subcommands: [
       ProcessInvite.self, ProcessAdd.self, ProcessList.self, ProcessRemove.self, ProcessRevoke.self, ClusterDrain.self,
@@ -43,7 +41,7 @@ struct UserCommand: AsyncParsableCommand {
 
 /// The lifetime of a new credential, and whether it may replace another one.
 struct CredentialTerms: ParsableArguments {
-  @Option(help: "How many days the credential is valid (default: as long as the intermediate CA that issues it).")
+  @Option(help: "Days of validity (default: as long as the intermediate CA).")
   var days: Int?
 
   @Flag(
@@ -180,15 +178,7 @@ struct ProcessAdd: ClientCommand {
         btrpc node add /node2 --services sector,filesystem --request node2.request
         btrpc node add /vault/disk1 --services sector --request - -o disk1.join
 
-      Use this instead of 'btrpc node invite' in scripts, or if you must carry files between the machines. First \
-      run 'btnode request' on the new machine. This command signs the request with your profile's intermediate CA, \
-      stores the credential in the domain, and prints a join package. Give that to 'btnode join' on the new machine.
-
-      DETAILS:
-      If the node has the filesystem service, its address is also added to your profile.
-
-      The command also issues credentials for programs that are not nodes, such as your own services. Name their \
-      services with --services.
+      See docs/clusters.md#add-a-node-without-a-connection.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -209,7 +199,7 @@ struct ProcessAdd: ClientCommand {
   @OptionGroup var issue: IssueOptions
 
   @Argument(
-    help: "The path of the new credential; the node serves the directory that contains it.", completion: .file(),
+    help: "The node's path. It serves the directory that contains it.", completion: .file(),
     transform: RemotePath.parse)
   var path: RemotePath
 

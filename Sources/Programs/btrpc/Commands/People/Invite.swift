@@ -14,8 +14,7 @@ struct InviteOptions: ParsableArguments {
 
   @Option(
     help: ArgumentHelp(
-      "The address at which the other machine reaches the node that connects the two machines, if it differs "
-        + "from the published one.",
+      "A node's address as the other machine sees it (default: the published one).",
       valueName: "host:port"), transform: Self.address)
   var via: NetworkAddress?
 
@@ -98,18 +97,8 @@ struct ProcessInvite: ClientCommand {
         btrpc node invite /node2
         btrpc node invite /vault/disk1 --services sector
 
-      The command prints a code, and waits until you enter it in 'btnode setup' on the new machine. The code is valid \
-      for one node, and Ctrl-C cancels it.
-
-      The path decides what the node stores: /node2 joins the cluster of /, and /site-b/nas1 joins or starts the \
-      cluster of /site-b. With --services sector, it is a storage-only node, which holds encrypted data but no keys. \
-      It can still read and forge messages to the services in its directory.
-
-      DETAILS:
-      Both machines must be able to reach the node whose address is in the code. This machine issues the credential, \
-      like 'btrpc node add', so the keys of your intermediate CA never leave it.
-
-      With --json, the code and the result are printed on one line each.
+      The command prints a code, and waits until you enter it in 'btnode setup' on the new machine. \
+      See docs/clusters.md#add-a-node.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -125,7 +114,7 @@ struct ProcessInvite: ClientCommand {
   @OptionGroup var invitation: InviteOptions
 
   @Argument(
-    help: "The path of the new credential; the node serves the directory that contains it.",
+    help: "The node's path. It serves the directory that contains it.",
     completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 

@@ -16,15 +16,12 @@ struct JoinDomainCommand: AsyncParsableCommand {
         btrpc setup
         btrpc setup --code K7QM-4XRP-9WTN-2HVCT@10.0.0.2
 
-      The command asks for the code that 'btrpc user invite' shows on the owner's machine. It then creates your \
-      profile, which all other commands use to connect. To put the profile in another directory, use --profile.
-
-      To make this machine a node, or to create a domain of your own, use 'btnode setup' instead.
+      The command creates your profile. See docs/users.md#invite-a-user.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Option(help: "The code that 'btrpc user invite' shows, or '-' to read it from standard input (default: ask for it).")
+  @Option(help: "The code from 'btrpc user invite', or - for standard input (default: ask).")
   var code: String?
 
   func validate() throws { if let code, code != "-" { _ = try Self.ticket(code) } }

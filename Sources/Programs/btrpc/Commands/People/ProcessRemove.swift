@@ -18,33 +18,14 @@ struct ProcessRemove: ClientCommand {
         btrpc node remove /node2
         btrpc node remove /node2 --keys-only
 
-      First, the node leaves its cluster. This fails if too few of the other nodes are running, or have its data. Then \
-      its credential is removed: all nodes refuse it and close its connections, and it is deleted from your profile. \
-      Once the command has succeeded, you can stop the node. The data on its disk is not erased.
-
-      Your profile's intermediate CA also revokes the node, so that clients refuse it. Without a CA, the removal still \
-      works, but 'btrpc doctor' fails until a profile with a CA has run 'btrpc node revoke'.
-
-      The node knew encryption keys, so all files that it could read get new keys, and are encrypted again in the \
-      background. This rewrites up to the amount that 'btrpc df' shows as used, and the next backup copies all of it. \
-      If you still trust the machine, --keys-only avoids that work.
-
-      DETAILS:
-      A site must confirm that it can do without its node. If the node was stolen, and the site refuses or is down, \
-      --force removes the credential without asking. The site can then lose its quorum, or the only copy of its files. \
-      --force has no effect in the root cluster, and cannot remove a site's last node.
-
-      Removing another node later does not make up for --keys-only. That removal encrypts only the files that the \
-      other node could read, and files that were moved out of a directory with key holders, whose earlier readers are \
-      unknown. To encrypt a directory again, use 'btrpc rekey'.
-
-      The command also removes programs that have a credential but are not nodes, such as your own services.
+      The node is locked out, and all files that it could read are encrypted again in the background. \
+      See docs/clusters.md#remove-or-replace-a-node.
       """,
     aliases: ["rm"])
 
   @OptionGroup var options: GlobalOptions
 
-  @Flag(help: "For a machine that you trust: use new keys for future writes, but do not encrypt existing data again.")
+  @Flag(help: "For a trusted machine: do not encrypt existing data again.")
   var keysOnly: Bool = false
 
   @Flag(help: "Do not ask the node's site, which can lose its quorum or its only copy.")

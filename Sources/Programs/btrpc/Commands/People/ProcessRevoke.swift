@@ -15,9 +15,7 @@ struct ProcessRevoke: ClientCommand {
         btrpc node revoke
         btrpc node revoke --dry-run
 
-      'btrpc node remove' usually revokes a node by itself. Use this command if a profile without an intermediate CA \
-      has removed a node, or a release before 2.0 has. It lists the former keys that clients still accept, in all \
-      clusters at and below the directory, and signs their revocations with your profile's CA. It removes nothing.
+      See docs/clusters.md#revoke-a-removed-node.
       """)
 
   @OptionGroup var options: GlobalOptions

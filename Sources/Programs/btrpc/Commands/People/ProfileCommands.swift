@@ -14,10 +14,9 @@ struct ProfileCommand: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         btrpc profile show
-        btrpc profile renew --root-key /media/safe/root-key.pem
 
-      A profile is the directory with which btrpc connects: it has your keys, your credential, and the addresses of \
-      some nodes. Usually, 'btnode setup' or 'btrpc setup' creates it for you.
+      A profile is the directory with your keys and the addresses of some nodes. \
+      See docs/clusters-reference.md#a-profiles-files.
       """,
     subcommands: [
       ProfileShow.self, ProfileRequest.self, ProfileJoin.self, ProfileRenew.self, ProfileRecover.self,
@@ -33,24 +32,6 @@ struct ProfileShow: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         btrpc profile show
-        btrpc --profile home/profile profile show
-
-      Use this to check which user and domain your commands use.
-
-      DETAILS:
-      The profile's file profile.json lists nodes with the filesystem service. Adding or removing a node updates only \
-      the profile that runs the command, and never removes its last node. Mounts and other Swift programs read the \
-      file again if no node responds.
-
-      members.json caches further nodes, and addresses from DNS. btrpc and the libraries share it, and you can delete \
-      it at any time. Commands refresh it at most once a minute. Running Swift programs with a credential refresh it \
-      after a second, and then every minute. An address that timed out is tried last for a day.
-
-      trust.json holds the proofs of nodes, and the revocations of removed nodes. Keep it: without it, the profile \
-      accepts a removed node again until it reaches a remaining one.
-
-      A read-only profile caches nothing. With --address, or another name in --dns, members.json is neither used nor \
-      changed. It is discarded if you replace all addresses in profile.json.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -103,12 +84,7 @@ struct ProfileRequest: AsyncParsableCommand {
       EXAMPLES:
         btrpc profile request ~/.config/blocktree > ann.request
 
-      This is the first step of joining without an invitation code. Send the request to the domain's owner, who runs \
-      'btrpc user add' and sends a join package back. Install that with 'btrpc profile join'.
-
-      DETAILS:
-      For an existing profile, the request is for its current keys. Use this to renew the credential when the \
-      intermediate CA is on another machine. There, run 'btrpc user add' with --replace.
+      For an existing profile, the request is for its current keys. See docs/users.md#add-a-user-without-a-connection.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -138,8 +114,7 @@ struct ProfileJoin: AsyncParsableCommand {
       EXAMPLES:
         btrpc profile join ~/.config/blocktree --credential ann.join
 
-      This is the last step of joining without an invitation code, after 'btrpc profile request' and 'btrpc user add'. \
-      The profile is then ready to use.
+      See docs/users.md#add-a-user-without-a-connection.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -170,13 +145,7 @@ struct ProfileRenew: AsyncParsableCommand {
         btrpc profile renew --root-key /media/safe/root-key.pem
         btrpc --profile ann profile renew --authority home/profile
 
-      The keys stay the same, and no node needs to run. A profile with an intermediate CA, such as the owner's, renews \
-      its own certificate automatically when you use it. For any other profile, you need the root key, or a profile \
-      with an intermediate CA for its path.
-
-      DETAILS:
-      The root key also renews the profile's intermediate CA. A user's devices stay valid as long as the user, once \
-      the domain has seen the new certificate.
+      See docs/operating.md#renew-certificates.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -187,11 +156,11 @@ struct ProfileRenew: AsyncParsableCommand {
   var authorityProfile: String?
 
   @Option(
-    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    help: ArgumentHelp("A file with the root key or recovery code; - asks.", valueName: "file"),
     completion: .file())
   var rootKey: String?
 
-  @Option(help: "How many days the credential is valid (default: as long as the intermediate CA).")
+  @Option(help: "Days of validity (default: as long as the intermediate CA).")
   var days: Int?
 
   func validate() throws {
@@ -256,11 +225,7 @@ struct SetProfileDNSName: AsyncParsableCommand {
         btrpc profile dns blocktree.example.org
         btrpc profile dns --remove
 
-      btrpc looks the name up if it cannot reach any node in the profile. Create SRV records for _blocktree._tcp.NAME \
-      that point to nodes of the root cluster. If the nodes listen on port 7777, address records for NAME itself are \
-      enough.
-
-      DNS only supplies addresses: btrpc still checks that each node belongs to the domain.
+      See docs/clusters.md#find-the-domain-by-dns.
       """)
 
   @OptionGroup var options: GlobalOptions

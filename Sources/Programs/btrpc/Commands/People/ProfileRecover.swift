@@ -13,20 +13,16 @@ struct ProfileRecover: AsyncParsableCommand {
     abstract: "Replace the owner's lost profile, with the recovery code or the root key.",
     discussion: """
       EXAMPLES:
-        btrpc profile recover --root-key /media/safe/root-key.pem new-profile
         btrpc profile recover --root-key - --address nas:7777 new-profile
 
-      The new profile owns /, and gets the key of / and a new intermediate CA. The owner's previous profile, devices \
-      and logins are locked out, and previous intermediate CAs can no longer add or prolong credentials. Other users \
-      and nodes keep working. The command lists the nodes; clients refuse all others that a previous CA has signed.
-
-      The domain must be running. If this machine has no profile of the domain, name a node with --address.
+      The owner's previous profile, devices and logins are locked out. \
+      See docs/recovery.md#the-owners-profile-is-lost.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Option(
-    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    help: ArgumentHelp("A file with the root key or recovery code; - asks.", valueName: "file"),
     completion: .file())
   var rootKey: String?
 

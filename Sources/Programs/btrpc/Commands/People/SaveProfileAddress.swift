@@ -13,11 +13,8 @@ struct SaveProfileAddress: ClientCommand {
       EXAMPLES:
         btrpc profile address 192.168.1.20:7777
 
-      Use this if btrpc cannot reach any node in your profile, because the nodes have moved, or the domain was \
-      restored on another machine. One running node is enough: the profile learns the other nodes from it.
-
-      The command connects to each address, and checks that a node of your domain answers there. It then replaces that \
-      node's addresses in the profile, or adds the node. If a check fails, it changes nothing.
+      Nothing changes unless a node of your domain answers at each address. \
+      See docs/clusters.md#keep-profiles-up-to-date.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -17,9 +17,7 @@ struct SectorCommand: AsyncParsableCommand {
         btrpc sector verify /home/ann/notes.txt
         btrpc sector inode /home/ann/notes.txt
 
-      A file is stored as encrypted blocks, called sectors, and a signed inode record. These commands are for audits \
-      and debugging. They take a path, or a file's id as GENERATION:INODE, where the generation is the number of the \
-      cluster that stores the file.
+      These commands are for audits and debugging. See docs/sealed-format.md.
       """,
     subcommands: [SectorRead.self, SectorInode.self, SectorVerify.self])
 }
@@ -70,12 +68,10 @@ struct SectorRead: ClientCommand {
     abstract: "Fetch encrypted sectors or Merkle tree nodes as they are stored.",
     discussion: """
       EXAMPLES:
-        btrpc sector read 1:17 --index 0
         btrpc sector read /home/ann/notes.txt --index 0 --count 4 -o sealed.bin
         btrpc sector read 1:17 --level 1 --index 0
 
-      The data is not decrypted. At a terminal, it is shown in hexadecimal. In a pipe, or with --output, the bytes are \
-      written unchanged.
+      A terminal shows the bytes in hexadecimal.
       """)
 
   @OptionGroup var options: GlobalOptions

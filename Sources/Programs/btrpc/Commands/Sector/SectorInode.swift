@@ -17,8 +17,7 @@ struct SectorInode: ClientCommand {
         btrpc sector inode 1:2
         btrpc --json sector inode /home/ann/notes.txt
 
-      The output shows the parts of the record, the signer of each part, and the signature with which the cluster \
-      accepted it. The command verifies nothing; use 'btrpc sector verify' for that.
+      The command verifies nothing.
       """)
 
   @OptionGroup var options: GlobalOptions

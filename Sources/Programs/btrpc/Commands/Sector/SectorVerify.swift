@@ -17,9 +17,7 @@ struct SectorVerify: ClientCommand {
         btrpc sector verify /home/ann/notes.txt
         btrpc sector verify 1:17
 
-      Use this to check that the nodes return what was written. The command trusts only the domain's root certificate. \
-      It checks the cluster's signature, the signatures and certificates of the record's parts, the Merkle tree, and \
-      the digest of every encrypted sector.
+      The command checks all signatures and digests, and trusts only the domain's root certificate.
       """)
 
   @OptionGroup var options: GlobalOptions
