@@ -34,7 +34,7 @@ struct SessionHeaderTable: Sendable {
   private let countMax: Int
   private let sessionsPerOwnerMax: Int
   /// One item for each use, in order of log index. Items that are not a session's last use are skipped.
-  private var useLog: [(index: LogIndex, session: SessionID)] = []
+  private(set) var useLog: [(index: LogIndex, session: SessionID)] = []
   private var useLogStart = 0
 
   init(countMax: Int, ownerCountMax: Int, headers: [SessionID: SessionHeader] = [:]) {
@@ -65,19 +65,17 @@ struct SessionHeaderTable: Sendable {
     self.byOwner[opening.owner, default: []].insert(opening.session)
     self.headers[opening.session] = SessionHeader(
       owner: opening.owner, openedAt: opening.openedAt, highest: 0, lastUsed: index)
-    self.useLog.append((index, opening.session))
+    self.noteUse(of: opening.session, at: index)
     return evicted
   }
 
   mutating func apply(_ operation: Change.Operation, at index: LogIndex) {
     guard var header = self.headers[operation.session] else { return }
     header.highestSequence = max(header.highestSequence, operation.sequence)
-    if header.lastUsed != index {
-      header.lastUsed = index
-      self.useLog.append((index, operation.session))
-    }
+    let isNewUse: Bool = header.lastUsed != index
+    header.lastUsed = index
     self.headers[operation.session] = header
-    if self.useLog.count - self.useLogStart > 2 * self.headers.count + 1_024 { self.compactUses() }
+    if isNewUse { self.noteUse(of: operation.session, at: index) }
   }
 
   private mutating func remove(_ session: SessionID) {
@@ -110,7 +108,10 @@ struct SessionHeaderTable: Sendable {
     return nil
   }
 
-  private mutating func compactUses() {
+  /// Logs a use that the session's header already has. Drops the outdated items when they outnumber the sessions.
+  private mutating func noteUse(of session: SessionID, at index: LogIndex) {
+    self.useLog.append((index, session))
+    guard self.useLog.count > 2 * self.headers.count + 1_024 else { return }
     self.useLog = self.useLog[self.useLogStart...].filter { self.headers[$0.session]?.lastUsed == $0.index }
     self.useLogStart = 0
   }
