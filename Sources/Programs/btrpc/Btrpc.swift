@@ -20,19 +20,13 @@ struct Btrpc: AsyncParsableCommand {
         btrpc mount /home/ann ~/domain
         btrpc rpc Stat '{"path": "/home/ann"}'
 
-      A domain is one tree that holds files, users and nodes. Paths such as /home/ann are in your own domain, and \
-      bt://DOMAIN/home/ann names the domain explicitly. Run 'btrpc help COMMAND' for examples of each command.
+      A domain is one tree that holds files, users and nodes. btrpc connects with a profile: a directory with your \
+      keys and the addresses of some nodes. 'btnode setup' and 'btrpc setup' create one.
 
-      btrpc connects with a profile: a directory with your keys and the addresses of some nodes. 'btnode setup' and \
-      'btrpc setup' create one. btrpc uses the directory in --profile or $BLOCKTREE_PROFILE, and otherwise \
-      ~/.config/blocktree.
+      In place of a local file, - stands for standard input or output. The exit status is 1 for a failure, and 64 for \
+      wrong usage.
 
-      DETAILS:
-      Where a command expects a local file, - stands for standard input or output. Options that take seconds also \
-      accept a unit: ms, s, m, h or d.
-
-      The exit status is 0 for success, 1 for a failure, and 64 for wrong usage. With --json, each failure is an \
-      object on standard error, with the fields code, reason, message, metadata and mayBeDone.
+      Run 'btrpc help COMMAND' for examples. The manual is in Blocktree's source, and begins at docs/README.md.
       """,
     version: "btrpc \(Release.name)",
     groupedSubcommands: [

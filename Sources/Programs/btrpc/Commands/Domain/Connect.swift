@@ -17,21 +17,10 @@ struct ConnectCommand: ClientCommand {
         btrpc connect --scope /site --service stock unix:stock.sock
         btrpc connect --scope /site --service etcd 127.0.0.1:2379
 
-      Any gRPC client can call this address, without TLS or metadata, and acts with your identity. btrpc finds the \
-      right nodes, also behind NAT, and fails over to another one if a node fails.
+      Any gRPC client can call this address without TLS, and acts with your identity. Every user of this machine can \
+      use a port, so Blocktree's own API is served only on a Unix socket.
 
-      Without --service, the address serves Blocktree's filesystem, discovery, relay and sector services, with health \
-      checks and reflection. With --scope and --service, it leads to a server from 'btrpc expose'.
-
-      Only your own user can use a Unix socket, but every user of this machine can use a port. Blocktree's API gives \
-      all of your rights, so it is served only on a Unix socket.
-
-      DETAILS:
-      In Blocktree's API, a change by path is applied once. If the result is unknown, the error has the trailer \
-      blocktree-may-be-done. A message is never sent twice.
-
-      For an exposed service, btrpc retries a call only if no server can have begun it. It waits for a domain that is \
-      down, and prints the address once a node has responded.
+      See docs/api.md and docs/services.md.
       """)
 
   @OptionGroup var options: GlobalOptions

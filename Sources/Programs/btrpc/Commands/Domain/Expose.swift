@@ -16,26 +16,10 @@ struct ExposeCommand: ClientCommand {
         btrpc expose --scope /site --service stock 127.0.0.1:50051
         btrpc expose --scope /site --service stock --allow /sales unix:stock.sock
 
-      btrpc connects to the nodes of the scope, and passes their calls on to your server, so the server can be behind \
-      NAT. Any gRPC client can then call it through 'btrpc connect'. The server gets the caller's verified path in the \
-      metadata blocktree-caller.
+      The server must not use TLS. It gets the caller's verified path in the metadata blocktree-caller. Clients call \
+      it through 'btrpc connect'.
 
-      The server must not use TLS. The nodes of the scope can read the calls. The server trusts these nodes, and every \
-      program that can reach its socket.
-
-      btrpc prints one line when it is ready for calls. If the server or the domain is down, it waits.
-
-      DETAILS:
-      btrpc calls grpc.health.v1.Health/Check every second, with an empty service name. The server need not implement \
-      it. A server that reports NOT_SERVING gets no new calls. A server that does not respond gets calls only if no \
-      other server responds.
-
-      When the only 'btrpc expose' that allows a caller ends, that caller gets NOT_EXPOSED instead of \
-      PERMISSION_DENIED for ten seconds. This lets its calls survive a restart.
-
-      The server always sees localhost as the :authority, so it cannot route by host name. If it resets an HTTP/2 \
-      stream, CANCEL becomes CANCELLED, ENHANCE_YOUR_CALM becomes RESOURCE_EXHAUSTED, and INADEQUATE_SECURITY becomes \
-      PERMISSION_DENIED. Other codes, except REFUSED_STREAM, become INTERNAL.
+      See docs/services.md#expose-a-grpc-server.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -19,8 +19,7 @@ struct MessageCommand: AsyncParsableCommand {
         btrpc message serve --scope / --service shout -- tr a-z A-Z
         btrpc message call --scope / --service shout hello
 
-      A program hosts a service under a name, in a directory that is called its scope. Callers need only the scope and \
-      the name, and the nodes relay the messages, also to programs behind NAT.
+      See docs/services.md#messages.
       """,
     subcommands: [MessageCall.self, MessageSend.self, MessageServe.self, ActorEndWatch.self])
 }
@@ -126,15 +125,7 @@ struct MessageCall: ClientCommand {
         btrpc message call --scope /site --service resize < big.png > small.png
         btrpc message call --scope /site --all --service uptime ""
 
-      The message goes to one program that hosts the service in the scope. If you give no text, the command sends its \
-      standard input. 'btrpc services' lists the available services.
-
-      DETAILS:
-      --nearest skips directories whose nodes are unreachable.
-
-      --all calls each program at most once, 32 at a time. If a program fails, or a node does not list its programs, \
-      btrpc names it on standard error, and exits with status 1. The other programs still get the message, so they get \
-      it twice if you retry.
+      See docs/services.md#messages.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -191,8 +182,7 @@ struct MessageSend: ClientCommand {
       EXAMPLES:
         btrpc message send --scope /site --service log "the door was opened"
 
-      Use this for notifications. If you must know that the program has handled the message, use 'btrpc message call'. \
-      If you give no text, the command sends its standard input.
+      To know that the program has handled the message, use 'btrpc message call'.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -220,16 +210,10 @@ struct MessageServe: ClientCommand {
       EXAMPLES:
         btrpc message serve --scope / --service shout -- tr a-z A-Z
 
-      The command gets the message on standard input, and its output is the response. If it fails, the caller gets an \
-      error with the first line of its standard error. The scope must be a directory with nodes.
+      The command gets the message on standard input, and the sender's verified path in BLOCKTREE_SENDER. Its output \
+      is the response.
 
-      BLOCKTREE_SENDER has the sender's verified path, and BLOCKTREE_TYPE has the type of the message.
-
-      DETAILS:
-      The sender can also set BLOCKTREE_SENDER_ACTOR, the address of one of its actors, and TRACEPARENT, the trace \
-      that btrpc passes on. These two are not verified.
-
-      btrpc passes a signal on to its running commands at once.
+      See docs/services-reference.md#messages.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -295,8 +279,7 @@ struct ActorEndWatch: ClientCommand {
       EXAMPLES:
         btrpc message watch /site/nas1@5f1c0e9b22d1a7c4.42 && echo "it has ended"
 
-      An actor is a program that is attached to a node, or an open file. Use this to react when such a program exits. \
-      'btrpc message serve' prints its actor's address.
+      See docs/actors.md.
       """)
 
   @OptionGroup var options: GlobalOptions

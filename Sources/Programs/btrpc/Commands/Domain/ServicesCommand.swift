@@ -14,17 +14,7 @@ struct ServicesCommand: ClientCommand {
         btrpc services --scope /site-b
         btrpc --json services --scope / --service shout | jq -r '.hosts[].actor'
 
-      The list shows services from 'btrpc message serve', 'btrpc expose' and the client libraries. An exposed gRPC \
-      server has a line for each node, with the user or program that exposes it, and its health: serving, late, \
-      not-serving, down or stopping.
-
-      DETAILS:
-      In JSON, exposed servers are in 'servers', and 'hosts' has only the services that accept calls.
-
-      You need permission to read the scope. Its cluster must have a quorum, although calls can work without one. The \
-      command names each node that does not respond within two seconds.
-
-      The exit status is 0 if the list is complete, even if it is empty, and 1 if a node's programs may be missing.
+      See docs/services-reference.md#exposed-servers.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -17,23 +17,10 @@ struct LockCommand: ClientCommand {
         btrpc lock /backup/lock -- ./backup.sh
         btrpc lock --wait 0 /jobs/nightly -- ./nightly.sh || echo "runs elsewhere"
 
-      Use this to run a job on only one machine at a time, like flock across the domain. Other clients that lock the \
-      same file wait until your command ends. The file is created if it does not exist.
+      Use this to run a job on only one machine at a time, like flock. The file is created if it does not exist. The \
+      exit status is that of your command, or 1 without the lock.
 
-      The exit status is that of your command, 128 or more if a signal ended it, and 1 if btrpc did not get the lock.
-
-      DETAILS:
-      The command gets a fencing token in BLOCKTREE_LOCK_TOKEN. The token is larger than that of every earlier \
-      holder, so a service can refuse requests with a smaller one.
-
-      If btrpc cannot reach any node for eight seconds, the lock is about to be lost. The command and the programs \
-      that it started then get SIGTERM, and SIGKILL before another client gets the lock.
-
-      btrpc holds the lock until the command and all programs that it started have ended. It does not wait for \
-      daemons: orphaned programs that have left the command's session, and closed the files that they were started with.
-
-      btrpc passes SIGINT, SIGTERM, SIGHUP and SIGQUIT on to all these programs. Ctrl-Z suspends them, and keeps the \
-      lock. If Ctrl-C ends the command, its background programs get SIGTERM.
+      See docs/coordination.md#locks.
       """)
 
   @OptionGroup var options: GlobalOptions

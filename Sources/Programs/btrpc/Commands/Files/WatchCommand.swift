@@ -18,37 +18,14 @@ struct WatchCommand: ClientCommand {
         btrpc watch /inbox -- sh -c 'echo "$BLOCKTREE_CHANGE $BLOCKTREE_PATH"'
         btrpc watch /inbox --once -- ./import.sh
 
-      The first line says that the watch has begun. Each further line has the kind of a change, and the path. The \
-      watch follows its path when a symbolic link or directory is swapped. It continues until you press Ctrl-C, or \
-      until the directory is gone. After an outage, it reports the changes that it missed. The kinds are:
+      The first line says that the watch has begun. Each further line has a path, and one of these kinds:
 
-        created, changed, removed   a file or directory
-        renamed                     followed by the old and the new path
-        attributes                  the mode, owner, times or other attributes
-        names                       after an outage: list this directory again
-        lost                        after an outage or swap: read everything again
-        unwatched                   another cluster serves this directory, so
-                                    watch it separately
+        created, changed, removed, renamed, attributes
+        names       list this directory again
+        lost        read everything again
+        unwatched   another cluster serves this directory; watch it separately
 
-      A command after -- runs for each change, one at a time. It gets the kind in BLOCKTREE_CHANGE, the path in \
-      BLOCKTREE_PATH, and after a rename the old path in BLOCKTREE_FORMER_PATH. If it fails, btrpc reports that on \
-      standard error, and continues with the next change.
-
-      DETAILS:
-      Programs write a file in many steps. So the command runs only when the file has not changed for two seconds, or \
-      for the time of --settle. Time without a connection does not count, because the writer may be waiting, too. If a \
-      new file is renamed during the wait, the command gets 'created' with the new path. For an existing file, it gets \
-      'renamed' and then 'changed'.
-
-      With --once, you can start the same watch on several machines, and only one of them handles each change. If that \
-      machine fails, another one takes over, and repeats a command that was still running. If no machine was watching, \
-      the next one to start handles the missed changes. Once started, the machines wait indefinitely for unreachable \
-      nodes.
-
-      These machines coordinate through a state file beside the watched path, .btrpc-watch-NAME-…, or through the file \
-      of --state. The writers of a shared folder use .btrpc-watch.… inside the folder instead, and changes to it run \
-      no command. If you share a folder that was already watched, remove the old state file before other users start \
-      watching. Otherwise, users who can see the old file keep using it.
+      See docs/coordination.md#watches.
       """)
 
   @OptionGroup var options: GlobalOptions

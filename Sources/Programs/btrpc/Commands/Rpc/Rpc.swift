@@ -19,33 +19,10 @@ struct Rpc: ClientCommand {
         btrpc rpc --describe Stat
         btrpc rpc Write '{"header": {"path": "/a.txt"}, "data": "aGk="}'
 
-      --list shows all methods. --describe shows one method with its comments, its types, and a request to start from. \
-      It leaves out advanced fields, unless you add --all or --json.
+      Requests and responses use protobuf's JSON form, in which bytes are base64. For a stream, give several requests \
+      on standard input. To call an exposed server, add --scope and --service.
 
-      Requests and responses use protobuf's JSON form: bytes are base64, and 64-bit numbers may be strings. Each \
-      response is printed on one line.
-
-      A name can be short, as long as it is unambiguous: Stat, FilesystemService/Stat and \
-      blocktree.v1.FilesystemService.Stat are the same method.
-
-      To call a server from 'btrpc expose', add its scope and name:
-
-        btrpc rpc --scope /site --service stock Get '{"id": 7}'
-
-      DETAILS:
-      For a method that takes a stream, give the requests on standard input, one after the other. They can be on one \
-      line each, or pretty-printed.
-
-        btrpc rpc Write - < messages.jsonl
-
-      A Write of several messages must begin with the header alone, and end with totalByteCount. So the old file stays \
-      if the input ends early.
-
-      Blocktree's own calls are routed by their path or scope, as with 'btrpc connect', and a change is applied once.
-
-      btrpc never sends a call to an exposed service twice. If the call fails, btrpc prints the gRPC status code, \
-      message and details, and exits with status 1. --timeout is the deadline of a unary call, and streams have none. \
-      --timeout and --metadata also apply to each reflection query.
+      See docs/api.md#from-the-shell.
       """)
 
   @OptionGroup var options: GlobalOptions
