@@ -26,7 +26,9 @@ struct Btrpc: AsyncParsableCommand {
       In place of a local file, - stands for standard input or output. The exit status is 1 for a failure, and 64 for \
       wrong usage.
 
-      Run 'btrpc help COMMAND' for examples. The manual is in Blocktree's source, and begins at docs/README.md.
+      Run 'btrpc help COMMAND' for examples. The Debian package has the manual in /usr/share/doc/blocktree/docs.
+
+      See docs/README.md.
       """,
     version: "btrpc \(Release.name)",
     groupedSubcommands: [
