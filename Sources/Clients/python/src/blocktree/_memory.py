@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""members.json in a profile: members and addresses for later programs. Sources/Clients/README.md describes the format."""
+"""members.json in a profile: members and addresses for later programs. Sources/Clients/README.md has the format."""
 
 from __future__ import annotations
 
