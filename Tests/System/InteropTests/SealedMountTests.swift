@@ -80,6 +80,28 @@ struct SealedMountTests {
     #expect(try await self.metric(sealed) != before.sealed)
   }
 
+  @Test("as the doctor advises, a sealed mount gets the files out of a directory whose key no node has")
+  func keylessDirectory() async throws {
+    try await self.owner.succeed(
+      """
+      btrpc mkdir -p /keyless/sub; printf text | btrpc put - /keyless/sub/file
+      btrpc user add /keyless/user --create-profile user
+      btrpc grant /keyless /alice --key; btrpc revoke /keyless --parent
+      btrpc doctor > said || true
+      grep 'btrpc mount --sealed /keyless FOLDER' said
+      """)
+    try await self.alice.succeed(
+      """
+      mkdir m
+      trap 'test ! -d m/. || btrpc umount --force m || true' EXIT
+      btrpc mount --sealed --log log /keyless m
+      cp -r m/sub copy
+      test "$(cat copy/file)" = text
+      btrpc umount m
+      trap - EXIT
+      """)
+  }
+
   @Test("a sealed mount needs the key, and stops working when the key is revoked")
   func keys() async throws {
     try await self.owner.succeed("btrpc mkdir -m 0700 /taken; printf text | btrpc put - /taken/file; mkdir m")

@@ -31,7 +31,7 @@ struct KeylessDirectory: Sendable {
       return Finding(
         .info, [self.path], "no node has the key of the key-isolated directory \(self.path), so it cannot be changed",
         "unless that is intended, copy its files with a profile that has the key, and put them into a new directory",
-        "btrpc get -r --sealed \(ShellWord.quoted(self.path)) FOLDER")
+        "btrpc mount --sealed \(ShellWord.quoted(self.path)) FOLDER")
     }
     let above: [DomainFacts.Process] = facts.processes.filter {
       $0.examination != nil && $0.services.contains("filesystem")

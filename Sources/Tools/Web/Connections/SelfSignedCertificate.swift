@@ -7,7 +7,7 @@ internal import Support
 internal import SwiftASN1
 internal import X509
 
-/// The certificate of a server that was given none. It is stored, so that each device must accept it only once.
+/// The certificate of a server that was given none. It is stored, so that its fingerprint survives a restart.
 package struct SelfSignedCertificate: Sendable {
   private static let day: TimeInterval = 86_400
   /// Apple's systems refuse certificates that last more than 825 days.

@@ -15,10 +15,9 @@ struct Cat: ClientCommand {
         btrpc cat --offset 1M --count 4096 /disk.img | xxd
         btrpc cat --sealed /projects/x/notes.txt
 
-      Normally, a node decrypts the file, and sends it to you over TLS.
+      --sealed needs the key of the file or of a directory above it.
 
-      With --sealed, btrpc fetches the encrypted sectors from the nodes that store them, and verifies and decrypts \
-      them on this machine. For this, you need the key of the file or of a directory above it, from 'btrpc grant --key'.
+      See docs/sharing.md#give-a-user-the-key.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -15,12 +15,10 @@ struct Chmod: ClientCommand {
         btrpc chmod 0600 /home/ann/diary.txt
         btrpc chmod -R go-rwx /home/ann/private
 
-      A mode is an octal number such as 0644, or a change such as u=rw,g-w,o=,+X. In a private domain, a mode alone \
-      opens nothing to other users: use 'btrpc share add' or 'btrpc grant'.
+      Modes work as in GNU chmod, without a umask. Put -- before a mode that begins with a dash. In a private domain, \
+      a mode alone opens nothing to other users.
 
-      DETAILS:
-      Put -- before a mode that begins with a dash. Modes work as in GNU chmod, with two differences: there is no \
-      umask, and an octal mode also clears the setuid and setgid bits of a directory.
+      See docs/sharing.md#permissions.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -60,8 +58,9 @@ struct Chown: ClientCommand {
         btrpc chown -R /people/bob:/teams/x /projects/x
         btrpc chown :/teams/x /projects/x
 
-      Owners and groups are paths. An owner is the path of a user or node. A group is a directory, and its members are \
-      all users and nodes below it. Only the owner of / can give a file to another owner.
+      Owners and groups are paths. Only the owner of / can change a file's owner.
+
+      See docs/sharing.md#permissions.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -16,26 +16,10 @@ struct Cp: ClientCommand {
         btrpc cp /inbox/1 /inbox/2 /archive
         btrpc cp -r /home/ann/photos /family
 
-      The copies belong to you, and keep the mode, group, ACL and extended attributes. An existing file is replaced \
-      when its copy is complete. A node copies the data. Only tiny files, and copies between clusters, pass through \
-      this machine.
+      Existing files are replaced, and directories are merged. Write the source as DIR/. to copy a directory's \
+      contents.
 
-      -r copies directories, with modification times and symbolic links, and merges them into existing directories. At \
-      a terminal, it shows the progress and a summary. Write the source as DIR/. to copy a directory's contents. If \
-      some files cannot be copied, the command reports them, copies the rest, and exits with status 1.
-
-      DETAILS:
-      A copy into a shared folder is readable by the folder's members. A copy out of a shared folder is private. A \
-      replaced file keeps its permissions, unless some users may not read the original: then the copy gets the \
-      original's permissions.
-
-      Without -r, symbolic links are followed, at both the source and the destination. With -r, they are not followed, \
-      read-only files are replaced too, and existing directories keep their permissions. After an interruption, new \
-      directories stay at mode 700.
-
-      Sparse files stay sparse, and hard links become separate files. Previous versions, shares, quotas and \
-      credentials are not copied. The command refuses to copy anything onto or into itself, and refuses a second \
-      source with the same name.
+      See docs/files-reference.md#copies-and-moves-within-the-domain.
       """)
 
   @OptionGroup var options: GlobalOptions

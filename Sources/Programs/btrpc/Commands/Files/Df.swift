@@ -17,14 +17,9 @@ struct Df: ClientCommand {
         btrpc df /home/ann
         btrpc --json df / | jq '.[0].freeBytes'
 
-      The first table shows the disk space of the cluster that stores each path. If quotas apply to the paths or to \
-      you, a second table shows them; see 'btrpc help quota'.
+      The trash counts as used, and its size can be some minutes old. A second table shows the quotas that apply.
 
-      Files in the trash count as used. A write that needs the space may delete some of them early, but can fail while \
-      others remain, especially a write from a mount or a pipe. 'btrpc trash empty' deletes those that you may remove.
-
-      DETAILS:
-      The size of the trash is counted in the background, so it can be some minutes behind.
+      See docs/quotas.md.
       """,
     helpNames: .long)
 

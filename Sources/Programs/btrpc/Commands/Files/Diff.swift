@@ -16,17 +16,10 @@ struct Diff: ClientCommand {
         btrpc diff photos /home/ann/photos
         btrpc diff --exclude .cache ~/work /home/ann/work
 
-      The command reads every file on both sides, and changes nothing. It names each entry that is missing in the \
-      domain, extra there, or different. For a missing or extra directory, it names only the directory.
+      The command reads every file on both sides. The exit status is 0 only if everything was compared, nothing \
+      differs, and no local file has changed meanwhile.
 
-      The exit status is 0 only if everything was compared, nothing differs, and no local file has changed meanwhile. \
-      The command also fails if it has compared no file, as when <local> is the mount point of an unplugged disk, or \
-      --exclude leaves out everything. Unlike in copies, a wildcard never matches the name of <local> itself.
-
-      DETAILS:
-      Only names, types, contents and the targets of symbolic links count. Modes, times, owners and hard links do not. \
-      A target equals the form in which 'btrpc put' stores it. Sockets, pipes and devices are always missing, because \
-      the domain cannot store them. Files in a mount of this domain are not compared, because they are no second copy.
+      See docs/files.md#check-that-a-copy-is-complete.
       """)
 
   @OptionGroup var options: GlobalOptions

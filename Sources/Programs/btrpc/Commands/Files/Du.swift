@@ -15,15 +15,9 @@ struct Du: ClientCommand {
         btrpc du -d 1 /family
         btrpc --json du -d 1 /family | jq 'sort_by(.trashBytes)'
 
-      For each directory, the command adds up the sizes of all files below it. Deleted files and previous versions \
-      have a column of their own. A file with several hard links counts once below each path that you name.
+      If a directory cannot be read, the totals that lack it end with +, and the exit status is 1.
 
-      If a directory is private or cannot be reached, the command names it, and exits with status 1. The totals that \
-      lack it end with +.
-
-      DETAILS:
-      A quota counts differently: it rounds each file up to whole sectors, includes directories and symbolic links, \
-      and leaves out holes. See 'btrpc df'. The trash column has only the items that you may see.
+      See docs/files.md#find-a-file-and-see-what-takes-the-space.
       """,
     helpNames: .long)
 

@@ -8,13 +8,7 @@ internal import Trees
 struct ExcludeOption: ParsableArguments {
   @Option(
     name: .customLong("exclude"),
-    help: ArgumentHelp(
-      "Skip matching files and directories. Can be repeated.",
-      discussion: """
-        A name such as '*.tmp' or a path such as .git/objects matches at any depth, from the source as you typed it. \
-        With a leading /, the pattern is the whole path, or the whole path below the source. With a final /, it \
-        matches only directories.
-        """, valueName: "pattern"))
+    help: ArgumentHelp("Skip matching files and directories, such as '*.tmp'. Can be repeated.", valueName: "pattern"))
   var patterns: [String] = []
 
   func validate() throws {

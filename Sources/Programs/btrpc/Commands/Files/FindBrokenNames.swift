@@ -15,8 +15,10 @@ struct FindBrokenNames: ClientCommand {
         btrpc check
         btrpc check --remove /home/ann
 
-      Run 'btrpc cluster scrub --wait' first: this command reads only the files with known damage. The exit status is \
-      1 if problems remain. See docs/recovery.md#damaged-data.
+      Run 'btrpc cluster scrub --wait' first, because this command relies on the damage that nodes have found. The \
+      exit status is 1 if problems remain.
+
+      See docs/recovery.md#damaged-data.
       """)
 
   @OptionGroup var options: GlobalOptions

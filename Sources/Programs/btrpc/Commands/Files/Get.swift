@@ -19,32 +19,10 @@ struct Get: ClientCommand {
         btrpc get -r /home/ann/photos /tmp
         btrpc get /backup/shop.sql - | mysql shop
 
-      Without a destination, the file goes to the current directory. A file appears under its name only when it is \
-      complete, so Ctrl-C leaves no partial file. After an outage, the transfer continues where it stopped.
+      Existing files are replaced once the new ones have arrived. -r keeps modes, times and links. Write the source as \
+      DIR/. to copy a directory's contents.
 
-      -r copies directories, with permissions, modification times, hard links and symbolic links. At a terminal, it \
-      shows the progress and a summary. To copy only new and changed files, add --update. Write the \
-      source as DIR/. to copy a directory's contents instead of the directory:
-
-        btrpc get -r --update /home/ann/photos/. photos
-
-      DETAILS:
-      'btrpc help put' describes --update and outages, which work the same way in both directions. Times are compared \
-      as precisely as the local disk stores them, which matters on FAT.
-
-      Without -r, an existing file keeps its owner, permissions and hard links. If the destination is a symbolic link, \
-      a device or a pipe, btrpc writes through it. A file with hard links or an ACL is rewritten in place once all \
-      data has arrived, and programs that open it wait meanwhile.
-
-      With -r, existing links are replaced, and existing directories keep their permissions. Setuid, setgid and sticky \
-      bits are not copied. Devices and pipes at the destination are reported and skipped, and so are names that the \
-      disk cannot store. The exit status is then 1. If the command is killed, its new directories stay at mode 700 or \
-      755, even after another run.
-
-      Blocks of zeros become holes in a sparse file. If two files would get the same local name, the second is \
-      reported and not copied.
-
-      --sealed verifies and decrypts files on this machine; see 'btrpc help cat'. It does not work with -r.
+      See docs/files.md.
       """)
 
   @OptionGroup var options: GlobalOptions

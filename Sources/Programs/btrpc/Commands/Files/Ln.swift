@@ -14,8 +14,7 @@ struct Ln: ClientCommand {
         btrpc ln /data/report.pdf /home/ann/report.pdf
         btrpc ln -s ../data /home/ann/data
 
-      Name the existing file first, and the new name second. A hard link is a second name for the same file, and must \
-      be in the same cluster. With -s, the command creates a symbolic link instead.
+      A hard link must be in the same cluster as its file.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -17,15 +17,8 @@ struct Ls: ClientCommand {
         btrpc ls -lh /home/ann
         btrpc --json ls / | jq -r '.[] | select(.size > 1000000) | .path'
 
-      Without a path, the command lists /. Users and nodes appear beside your files, because each one is a credential \
-      file in the tree.
-
-      At a terminal, directories end with / and symbolic links with @. Credentials are marked (user), (device), \
-      (login), (node) or (program). Set NO_COLOR=1 to turn colours off. In a pipe, names have neither marks nor colours.
-
-      DETAILS:
-      A credential is marked (credential) if it is invalid, or cannot be read within two seconds. In the output of -l, \
-      the mode of a credential begins with c.
+      Users and nodes appear beside your files, because each is a credential file. At a terminal, names have marks and \
+      colours; NO_COLOR=1 turns colours off.
       """,
     helpNames: .long)
 

@@ -13,9 +13,6 @@ struct Mkdir: ClientCommand {
       EXAMPLES:
         btrpc mkdir /home/ann/photos
         btrpc mkdir -p -m 0700 /home/ann/private/keys
-
-      New directories have mode 755. In a private domain, other users can use them only if you share or grant them, \
-      or a directory above. Use -m 0700 to keep out users who were granted a directory above.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -15,22 +15,10 @@ struct Mv: ClientCommand {
         btrpc mv /home/ann/draft.txt /home/ann/final.txt
         btrpc mv /inbox/1 /inbox/2 /archive
 
-      Within a cluster, a move is an atomic rename. If the destination is in another cluster, the command copies the \
-      files and then removes the originals, as mv does between filesystems. It also copies a tree of more than 4,096 \
-      files that moves into or out of a quota.
+      Within a cluster, a move is an atomic rename. Between clusters, the files are copied: public links end, and \
+      previous versions stay behind.
 
-      DETAILS:
-      Copied files keep their mode, group, ACL and extended attributes. You become their owner, unless you own /. Hard \
-      links become separate files. Public links end, and the trash and previous versions stay behind.
-
-      If you move another user's file out of a shared folder, it becomes your private file. A directory with such \
-      files becomes an automatic share, with you as the only member, until you move it into a shared folder again. \
-      Grants on single files stay. The directory's files count for their owners until all of them fit your quota.
-
-      A user with the key of a directory can read everything in it, regardless of modes. If a move would give a file \
-      new readers in this way, the command refuses it. The file's owner can allow it with --accept-readers.
-
-      If two files would get the same name, the second is not moved.
+      See docs/files-reference.md#copies-and-moves-within-the-domain.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -17,47 +17,10 @@ struct Put: ClientCommand {
         btrpc put -r photos /home/ann
         mysqldump shop | btrpc put - /backup/shop.sql
 
-      An existing file is replaced only when the new one has arrived completely. If the network or a node fails, the \
-      transfer continues where it stopped.
+      Existing files are replaced once the new ones have arrived. -r keeps modes, times and links. Write the source as \
+      DIR/. to copy a directory's contents.
 
-      -r copies directories, with modes, modification times, hard links and symbolic links. At a terminal, it shows \
-      the progress and a summary. It replaces files of the same name, and deletes no others. If some files cannot be \
-      copied, it reports them, copies the rest, and exits with status 1.
-
-      If the destination exists, the directory is copied into it. Otherwise, the copy gets the destination's name. \
-      Write the source as DIR/. to copy the directory's contents in both cases. To copy only new and changed files, \
-      add --update:
-
-        btrpc put -r --update --exclude .cache photos/. /home/ann/photos
-
-      DETAILS:
-      Without -r or -p, a file gets the current time, and only the nine permission bits of its mode. A replaced file \
-      keeps its owner, group, ACL and extended attributes. At the end, the command lists attributes that it did not \
-      copy, such as owners.
-
-      Holes in sparse files take no space in the domain. Names can be any bytes: 'btrpc get' restores names that are \
-      not UTF-8. Hard links are kept if one cluster stores all of them.
-
-      -r follows only symbolic links in the path that you typed, and skips mounts of this domain. It also replaces \
-      symbolic links and your own read-only files. Sockets, pipes and devices count as failures. A file never replaces \
-      a directory, or the reverse. If two files would get the same name, the second is not copied.
-
-      --update never replaces a newer file, and names each one that it skips. To send older files, omit it. It also \
-      skips a file that changes at the destination during the copy, and copies nothing into a directory that you may \
-      not list. The progress line then has no remaining time. --json lists only the copied files.
-
-      --update compares symbolic links by target and time. If only the mode differs, it sets the mode, or copies the \
-      file again if it has hard links. It also adds and separates hard links to match the source.
-
-      A resumed transfer repeats at most about 24 MiB. When it reads a pipe, btrpc keeps that much in memory. Only the \
-      running command can resume: Ctrl-C frees the uploaded chunks, and a new command starts the file again.
-
-      Resuming is not possible if the file has changed or is a block device, if the uploaded chunks are gone, if the \
-      directory or your credential has a new key, or if the cluster was restored or recovered. A file then starts \
-      again, and a pipe fails.
-
-      If no node responds, -r gives up soon after --timeout. If only a directory with its own cluster is unreachable, \
-      the rest is still copied.
+      See docs/files.md.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -76,8 +39,7 @@ struct Put: ClientCommand {
   @Option(
     name: [.customShort("m"), .customLong("mode")],
     help: ArgumentHelp(
-      "The mode of a new file from standard input (default: 644). New copies of local files get at most this mode. "
-        + "Without -p or -r, a replaced file keeps its mode."))
+      "The mode of a new file from standard input (default: 644). New copies of local files get at most this mode."))
   var mode: ModeExpression?
 
   @Argument(

@@ -15,7 +15,9 @@ struct QuotaCommand: AsyncParsableCommand {
         btrpc quota set /home/ann 50G
         btrpc quota list
 
-      A write that would exceed a quota is refused. 'btrpc df' shows the quotas that apply to a path.
+      Only the owner of / or of the cluster's directory can set and list quotas. Other users run 'btrpc df'.
+
+      See docs/quotas.md.
       """,
     subcommands: [QuotaSet.self, QuotaList.self])
 }
@@ -31,19 +33,9 @@ struct QuotaSet: ClientCommand {
         btrpc quota set --owner /ann 200G
         btrpc quota set /home/ann off
 
-      A directory's quota covers everything below it. With --owner, the path names a user or program, and the quota \
-      covers all of its files in the cluster. A quota below the current usage deletes nothing: files can still be \
-      removed, but cannot grow.
+      The command waits until the existing files are counted, which can take minutes.
 
-      Only the owner of / or of the cluster's directory can do this.
-
-      DETAILS:
-      The quota applies once the existing files are counted, which can take minutes in a large domain. The command \
-      waits for that. If you interrupt it, the count continues.
-
-      A renamed directory keeps its quota, but the list shows the old path until you set the quota again. The quota of \
-      a deleted directory ends when the directory leaves the trash. 'off' ends it sooner, along with the quota of any \
-      new directory at the same path.
+      See docs/quotas.md.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -175,8 +167,6 @@ struct QuotaList: ClientCommand {
         btrpc quota list
         btrpc quota list --path /site-b
         btrpc --json quota list | jq '.[] | select(.usedBytes > .limitBytes)'
-
-      Only the owner of / or of the cluster's directory can do this. Other users see their own quotas with 'btrpc df'.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -15,18 +15,9 @@ struct Rm: ClientCommand {
         btrpc rm -r /home/ann/build
         btrpc rm --permanent /home/ann/large.iso
 
-      If the directory's trash is turned on, removed files go there, and 'btrpc trash restore' brings them back. \
-      --permanent deletes files at once, together with their previous versions.
+      Removed files go to the trash, unless it is off. --permanent cannot be undone.
 
-      The command does not remove users and nodes. Use 'btrpc user remove' and 'btrpc node remove' for those.
-
-      DETAILS:
-      With -r, files that you may not remove are reported, and the rest is removed. A directory stays untouched if a \
-      directory below it has a cluster of its own. Run 'btrpc node drain' for that directory first.
-
-      A directory goes to the trash as one item if you may remove everything in it, and otherwise file by file. Its \
-      own trash setting applies, not its parent's. If its own trash still has files, only --permanent deletes it at \
-      once.
+      See docs/trash.md.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -16,14 +16,8 @@ struct SearchCommand: ClientCommand {
         btrpc search tax
         btrpc search .pdf /projects
 
-      The command prints the path of each entry below a directory whose name contains the text. It ignores case, \
-      accents and Unicode form, as the web page does. The text has no wildcards.
-
-      If a directory is private or cannot be reached, the command names it, searches the rest, and exits with status 1.
-
-      DETAILS:
-      The paths come in no particular order. The search skips the trash, and follows no symbolic links below the \
-      directory. To find nodes, use 'btrpc find'.
+      Case and accents are ignored, and there are no wildcards. The exit status is 1 if a directory could not be \
+      searched.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -13,14 +13,11 @@ struct Stat: ClientCommand {
       EXAMPLES:
         btrpc stat /home/ann/notes.txt
         btrpc --json stat /home/ann/notes.txt | jq .version
-
-      The details include the type, size, owner, permissions and times. For a symbolic link, the command describes the \
-      link itself, unless you use -L.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Flag(name: .customShort("L"), help: "Follow a symbolic link at the end.")
+  @Flag(name: .customShort("L"), help: "Describe the target of a symbolic link, not the link.")
   var follow = false
 
   @Argument(help: "Files and directories.", completion: RemotePath.completion, transform: RemotePath.parse)

@@ -15,11 +15,9 @@ struct TrashCommand: AsyncParsableCommand {
         btrpc trash restore /projects/plan.txt
         btrpc trash keep /projects 90d
 
-      The trash keeps deleted and replaced files. In a domain from 'btnode setup', they expire after 30 days, unless \
-      'btrpc trash keep' changes that for a directory. When space runs out, the oldest go sooner. If you were allowed \
-      to delete a file, you can list it here, restore it, or delete it permanently.
+      Deleted and replaced files stay for 30 days by default, or less when space runs out.
 
-      To see the previous versions of one file, use 'btrpc versions'.
+      See docs/trash.md.
       """,
     subcommands: [SetTrashRetention.self, TrashList.self, TrashRestore.self, TrashEmpty.self])
 }
@@ -34,14 +32,9 @@ struct SetTrashRetention: ClientCommand {
         btrpc trash keep /projects 30d
         btrpc trash keep /projects/build off
 
-      The setting also applies to all subdirectories that have none of their own. With 'off', files that are deleted \
-      from now on do not go to the trash. With 'above', the directory inherits its parent's setting again. 'btrpc \
-      stat' shows the setting.
+      A shorter time also applies to files that are already in the trash.
 
-      Only the owner of the directory or of / can do this.
-
-      DETAILS:
-      A new domain keeps files for 30 days, unless you give 'btnode init' another time with --trash-days.
+      See docs/trash.md#change-how-long-files-are-kept.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -50,7 +43,7 @@ struct SetTrashRetention: ClientCommand {
   var directory: RemotePath
 
   @Argument(
-    help: "A number with s, m, h or d for seconds to days, at most 3650d; or off, or above.",
+    help: "A time such as 12h or 90d; off for no trash; or above, to inherit the parent's setting.",
     transform: TrashRetention.parse)
   var time: TrashRetention
 

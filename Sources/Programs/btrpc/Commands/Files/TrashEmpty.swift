@@ -16,15 +16,9 @@ struct TrashEmpty: ClientCommand {
         btrpc trash empty /projects
         btrpc trash empty /projects/large.iso
 
-      This frees space at once, and cannot be undone. For a directory, the command empties the trash in and below it. \
-      For any other path, it deletes the files in the trash that had this path. Files outside the trash are never \
-      touched.
+      This includes subdirectories and previous versions, and cannot be undone.
 
-      DETAILS:
-      You can delete only files that you may remove, even if you own /. The command names the directories whose trash \
-      you may not see. Files that were deleted before you had access stay in the trash, and are not reported.
-
-      The exit status is 1 if you may not see the trash that you named, or if a file cannot be deleted.
+      See docs/trash.md#delete-permanently.
       """)
 
   @OptionGroup var options: GlobalOptions

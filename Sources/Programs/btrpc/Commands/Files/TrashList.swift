@@ -16,8 +16,7 @@ struct TrashList: ClientCommand {
         btrpc trash list /projects
         btrpc --json trash list / | jq -r '.[] | select(.owner == "/ann") | .path'
 
-      For a directory, the command lists everything that was deleted in or below it. For any other path, it lists the \
-      deleted files that had this path. Previous versions follow in a second table, whose first column is "Replaced".
+      Subdirectories are included. Previous versions follow in a second table.
       """)
 
   @OptionGroup var options: GlobalOptions

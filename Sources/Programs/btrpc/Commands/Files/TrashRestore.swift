@@ -15,23 +15,9 @@ struct TrashRestore: ClientCommand {
         btrpc trash restore /projects/plan.txt --to /projects/old-plan.txt
         btrpc trash restore /projects/photos --since 2h
 
-      Name the path that the file had. A directory is restored with its contents. For a directory that still exists, \
-      the command undoes the last deletion below it.
+      For an existing directory, the command undoes the last deletion below it. If it is interrupted, run it again.
 
-      Existing files are never replaced. If the name is taken, or the parent directory is gone, choose another path \
-      with --to. If several deleted files had the same path, the latest is restored. To choose another one, use --id \
-      with an id from 'btrpc trash list'.
-
-      DETAILS:
-      Programs such as rm -r delete a tree file by file. The command restores such a tree as a whole. It treats files \
-      as one deletion if they were deleted at most ten seconds apart, and all existed when the deletion began. Files \
-      that were deleted earlier stay in the trash, unless you use --since.
-
-      If the command is interrupted, or exits with status 1 because a part failed, run it again. Until the tree is \
-      complete, it has the extended attribute user.blocktree.restoring.
-
-      If the trash has only previous versions of a file, the latest is restored. If --to is in another cluster, the \
-      file is copied as by 'btrpc mv'.
+      See docs/trash.md#restore-a-deleted-file.
       """)
 
   @OptionGroup var options: GlobalOptions

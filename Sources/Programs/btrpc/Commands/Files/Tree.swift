@@ -13,8 +13,6 @@ struct TreeCommand: ClientCommand {
       EXAMPLES:
         btrpc tree /home
         btrpc tree -L 2 -s /
-
-      The command draws the directory as a tree. In a large domain, limit the depth with -L.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -16,24 +16,9 @@ struct Versions: ClientCommand {
         btrpc versions /home/ann/letter.txt --show last
         btrpc versions /home/ann/letter.txt --restore last
 
-      When a file is replaced, the trash keeps the previous version for a while; see 'btrpc help trash'. --restore \
-      puts a version back, and the current file becomes a previous version itself. To keep the current file, restore \
-      the version to another path:
+      After --restore, the current file becomes a previous version itself.
 
-        btrpc versions /home/ann/letter.txt --restore 4189072 --to /home/ann/old.txt
-
-      DETAILS:
-      You must be allowed to read both the file and the version, and to remove files from the directory. A restored \
-      version gets the permissions of the current file, but users who could not read the version get no access.
-
-      Outside shared folders, a restore does not change the file's owner. If the version had another owner, use --to. \
-      You can restore it in place only if the current owner may read the version, and you may write the file.
-
-      Saving the same content with the same modification time creates no version, provided that the writer may read \
-      the file. For a rename or a resumed upload, the node compares the contents for at most five seconds.
-
-      A file that is open or has hard links can still change after it was replaced. Up to 16 MiB, the trash therefore \
-      keeps a copy. For a larger file, the restore tells you if the version has changed.
+      See docs/trash.md#restore-a-previous-version.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -140,7 +140,8 @@ package struct FstabMount: Sendable {
   }
 
   private static var usage: CommandFailure {
-    CommandFailure("usage: \(self.name) PATH FOLDER [-sfnv] [-N NAMESPACE] [-o OPTIONS]; see 'btrpc help mount'")
+    CommandFailure(
+      "usage: \(self.name) PATH FOLDER [-sfnv] [-N NAMESPACE] [-o OPTIONS]; see docs/mount.md#mount-at-boot")
   }
 
   // MARK: Running

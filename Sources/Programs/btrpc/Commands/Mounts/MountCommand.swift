@@ -32,72 +32,10 @@ struct MountCommand: AsyncParsableCommand {
         btrpc mount --keep --keep-size 20G /photos ~/photos
         btrpc mount --list
 
-      The command returns when the folder is ready, and serves it in the background until 'btrpc umount'. Your \
-      programs can use the folder like any other, with your permissions in the domain. They see changes from other \
-      machines at once.
+      The command returns when the folder is ready. Data is durable when close or fsync returns. With --async or \
+      --defer, run 'sync FOLDER' before you delete the originals.
 
-      Data is stored durably when a program closes the file or calls fsync, and these calls fail if it could not be \
-      stored. If no node is reachable, programs wait for --timeout, and then get an input/output error. The folder \
-      works again as soon as a node is reachable. Errors go to a log file, which --list shows.
-
-      DETAILS:
-      Only your own programs can use the folder, not even root's. --allow-other lets all users of this machine use it, \
-      with your permissions. Unless you are root, this needs the line user_allow_other in /etc/fuse.conf.
-
-      The mount caches names and attributes under leases: a change on another machine waits until this mount has \
-      dropped the old state. That is why programs never see stale data. In a virtual machine that may be paused, use \
-      --no-leases, which asks a node each time.
-
-      --cache uses a fixed cache time instead, even where the domain grants no leases. Changes from other machines \
-      then appear that late, and programs on two machines can overwrite each other's changes.
-
-      A mount holds at most 256 MiB of file data in memory, or the amount in --cache-size. The minimum is 16 MiB. A \
-      smaller cache only slows down work on many files at once. The limit does not include the program itself, data \
-      being sent, the kernel's cache, and a few hundred bytes for each file that the kernel remembers.
-
-      Files of other owners appear to belong to 'nobody'. To show local user names instead, give --owners a file with \
-      lines such as '/people/bob bob'. This changes only the display, not the permissions.
-
-      --local-users, which needs root, makes the folder behave like a local filesystem. Files belong to this machine's \
-      users and groups, the kernel checks permissions, and FIFOs, sockets and devices can be created. The domain still \
-      sees only your permissions. --suid and --dev enable setuid bits and devices, as on a disk.
-
-      With --async, closing a file does not wait. Its data is stored within about a second, in the order in which it \
-      was written. fsync still waits. If storing fails after the file was closed, 'sync FOLDER' reports it, and the \
-      program that wrote the file can no longer remove or replace other files.
-
-      --defer also delays creating small files, and stores many in one batch within about a second. Other machines see \
-      the files that late, so O_EXCL does not protect against their programs. If two machines create the same name, \
-      the later file is stored as NAME.conflict-NUMBER.
-
-      With --sealed, no node decrypts the names and contents: this machine verifies and decrypts them. You need the \
-      key of the directory or of one above it, from 'btrpc grant --key'. The folder is read-only, and its files cannot \
-      be locked.
-
-      --keep makes the files available offline. The mount keeps an encrypted, up-to-date copy of all files on this \
-      machine's disk, and shows it read-only while no node is reachable. The copy stays for the next mount with \
-      --keep, until --forget removes it. If the domain lacks some of these files after a recovery or a restore, the \
-      mount sets them aside, and --rescue moves them to a folder.
-
-      --defer cannot be combined with --keep, --sealed or --cache. You can use only one of --keep, --sealed and \
-      --local-users.
-
-      If a folder is slow, --status shows the calls that programs have made, how long they took, and which are waiting \
-      now. Only the user who mounted the folder can ask. Lookups of missing files do not count as failures.
-
-        btrpc mount --status ~/projects
-
-      To mount at boot, /sbin/mount.blocktree must be a link to btrpc. Then add a line to /etc/fstab:
-
-        /projects /srv/projects blocktree profile=/etc/bt/profile,_netdev,nofail 0 0
-
-      The other options in fstab are ro, defer, keep, keep_size=, sealed, async_close (for --async), allow_other, \
-      local_users, suid, dev, no_leases, cache=, cache_size=, timeout=, owners= and log=, and those of mount(8) and \
-      systemd. Paths must be absolute. 'sync' has no effect. 'defaults' includes neither suid nor dev. mount(8) does \
-      not pass these two on, so give them with -o if you use 'mount -N' or several fstab files.
-
-      In fstab, prefer bt://DOMAIN/projects to /projects. mount(8) follows local symbolic links in a plain path, and \
-      'mount -a' recognizes a mounted folder only by the long form.
+      See docs/mount.md.
       """)
 
   @OptionGroup var options: GlobalOptions

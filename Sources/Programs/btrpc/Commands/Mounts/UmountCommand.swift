@@ -16,11 +16,7 @@ struct UmountCommand: AsyncParsableCommand {
         btrpc umount ~/projects
         btrpc umount --lazy ~/projects
 
-      The command fails while a program uses the folder. With --lazy, the folder is detached at once, and programs can \
-      still use the files that they have open.
-
-      With --force, those programs get errors instead, even if they hang so badly that no signal ends them. Data in \
-      files that they have not closed may be lost.
+      The command fails while a program uses the folder. With --force, data in open files may be lost.
       """)
 
   @OptionGroup var options: GlobalOptions

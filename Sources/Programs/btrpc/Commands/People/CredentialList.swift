@@ -39,8 +39,7 @@ struct UserList: ClientCommand {
         btrpc user list
         btrpc user list /people
 
-      Without a path, the command searches the whole domain. It leaves out directories that you may not list. If a \
-      site does not answer, the command lists the other users, names the site, and exits with status 1.
+      Directories that you may not list are left out. The exit status is 1 if a site does not answer.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -33,8 +33,9 @@ struct UserCommand: AsyncParsableCommand {
         btrpc user list
         btrpc user remove /ann
 
-      A user is a credential file in the tree, and its path is the user's name. Users of btrpc need an invitation. For \
-      users who need only a browser or WebDAV, see 'btrpc help login'.
+      For users who need only a browser or WebDAV, use 'btrpc login'.
+
+      See docs/users.md.
       """,
     subcommands: [UserInvite.self, UserAdd.self, UserList.self, UserRemove.self])
 }
@@ -233,21 +234,9 @@ struct UserAdd: ClientCommand {
         btrpc user add /eve --request eve.request > eve.join
         btrpc user add /bob --device laptop --create-profile laptop-profile
 
-      For a user on this machine, --create-profile creates a complete profile.
+      --request takes the output of 'btrpc profile request', and prints the input for 'btrpc profile join'.
 
-      A user on another machine runs 'btrpc profile request', and sends you the request. Pass it with --request, and \
-      send the output back. The user installs it with 'btrpc profile join'.
-
-      DETAILS:
-      To give your own credential new keys, replace it:
-
-        btrpc user add /owner --replace --create-profile new-profile
-
-      The new profile gets your intermediate CA, your keys of directories, and your backup schedules. Your old profile \
-      is locked out.
-
-      A device's credential is stored beside the user's, as in /bob@laptop. The name is only a convention: the \
-      certificate says whose device it is.
+      See docs/users.md.
       """)
 
   @OptionGroup var options: GlobalOptions

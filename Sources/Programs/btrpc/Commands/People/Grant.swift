@@ -44,22 +44,10 @@ struct Grant: ClientCommand {
         btrpc grant /handbook / --group
         btrpc grant /projects/x /people/bob --key
 
-      The command adds an entry to the file's ACL, or replaces the existing entry. After a grant on a directory, the \
-      modes of the files in it decide what the user can do with them. The group / contains all users. To let users \
-      work on a whole folder together, use 'btrpc share add' instead.
+      The command sets an entry in the ACL. A directory's key (--key) opens everything below it, whatever the modes \
+      say.
 
-      With --key, the user also gets the encryption key. The user can then fetch the file, or everything below the \
-      directory, from any node that stores it, and decrypt it locally; see --sealed in 'btrpc help cat'.
-
-      Only the owner of the file or of / can do this.
-
-      DETAILS:
-      The key is stored encrypted for its recipient alone.
-
-      --parent ends the key isolation of a directory; see 'btrpc help revoke'. For this, a node of the parent \
-      directory must have been granted the key.
-
-        btrpc grant /site-b --parent
+      See docs/sharing.md#permissions.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -147,23 +135,10 @@ struct Revoke: ClientCommand {
         btrpc revoke /projects/x /people/bob
         btrpc revoke /projects/x /people/bob --wait
 
-      This undoes 'btrpc grant'. The command warns about any access that remains, such as ownership of files inside.
+      If the user had the key, the files are encrypted again in the background. After --parent, not even the root key \
+      opens the directory.
 
-      If the user had the key, the file or directory gets a new one. The old key cannot decrypt anything that is \
-      written from now on. Existing data is encrypted again in the background; 'btrpc tasks' shows the progress. Data \
-      that the user has already read or copied cannot be taken back.
-
-      Only the owner of the file or of / can do this.
-
-      DETAILS:
-      Normally, a directory's key is stored in its parent, so the nodes above can read it. --parent removes the key \
-      from there, which makes the directory key-isolated:
-
-        btrpc revoke /site-b --parent
-
-      Before you do this, grant the key to a user or node that must keep access. If you may want to undo the \
-      isolation, also grant the key to a node of the parent directory. The old key still decrypts older data until you \
-      run 'btrpc rekey'.
+      See docs/sharing.md#revoke-access.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -247,16 +222,9 @@ struct Rekey: ClientCommand {
       EXAMPLES:
         btrpc rekey /projects/x --wait
 
-      Use this if a key may have leaked. The old keys cannot decrypt anything that is written from now on. Existing \
-      data is encrypted again in the background; 'btrpc tasks' shows the progress.
+      Use this if a key may have leaked. Users and nodes that were granted the old key get the new one.
 
-      Users and nodes that were granted the old key get the new one. Permissions, contents, times and names do not \
-      change. Only the owner of the file or of / can do this.
-
-      DETAILS:
-      A file that was moved out of the directory earlier, alone or with its subdirectory, gets a new key at its next \
-      write. So does a file whose hard link in the directory was removed. This works through any hard link, for files \
-      with links in up to 32 directories.
+      See docs/access-reference.md#keys.
       """)
 
   @OptionGroup var options: GlobalOptions

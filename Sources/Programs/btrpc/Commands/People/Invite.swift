@@ -144,16 +144,10 @@ struct UserInvite: ClientCommand {
         btrpc user invite /ann
         btrpc user invite /ann --device laptop
 
-      The command prints a code, and waits until the user enters it in 'btrpc setup' on the other machine. The code is \
-      valid for one user, and Ctrl-C cancels it. The new user gets a private folder beside the credential, such as \
-      /ann-private.
+      The command prints a code, and waits until the user enters it in 'btrpc setup'. With --json, the code and the \
+      result are one line each.
 
-      With --device, the other machine becomes another device of an existing user.
-
-      DETAILS:
-      This machine issues the credential, like 'btrpc user add', so the keys of your intermediate CA never leave it.
-
-      With --json, the code and the result are printed on one line each.
+      See docs/users.md#invite-a-user.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -16,11 +16,9 @@ struct UserRemove: ClientCommand {
         btrpc user remove /bob
         btrpc user remove /ann --device laptop
 
-      The command removes the user's credential, with all devices and logins. Open connections are closed, and new \
-      ones are refused. With --device, only that device is removed. Users can remove their own devices.
+      The user's devices and logins are removed too. The files stay.
 
-      The user's files and permissions stay with the path, so the next user with this path inherits them. Until then, \
-      the owner of / manages the user's shared folders, which the command lists. The owner of / cannot be removed.
+      See docs/users.md#remove-a-user.
       """,
     aliases: ["rm"])
 

@@ -16,8 +16,7 @@ struct ShareCommand: AsyncParsableCommand {
         btrpc share list
         btrpc share link /team/photo.jpg
 
-      The members of a shared folder can work on everything in it, regardless of owners and modes. A link gives read \
-      access in a browser, without a login.
+      See docs/sharing.md.
       """,
     subcommands: [
       ShareAddCommand.self, ShareListCommand.self, ShareRemoveCommand.self, ShareEndCommand.self,
@@ -36,18 +35,10 @@ struct ShareAddCommand: ClientCommand {
         btrpc share add /team /carl --read-only
         btrpc share add /team /ann --manager
 
-      The members can use all files in the folder, including those that are added later, regardless of owners and \
-      modes. Run the command again to add members, or to change whether a member may write. The output names anyone \
-      else who can still read the folder, such as the holders of a key above it.
+      Members can use all files in the folder, regardless of owners and modes. Run the command again to add members or \
+      change their roles.
 
-      The folder's owner or the owner of / can share it, and becomes its manager, who chooses the members.
-
-      DETAILS:
-      Only the owner of / can share a folder that contains files of other owners, credentials, or directories with \
-      their own clusters. The same holds for a very large folder.
-
-      A shared folder inside another one has only its own members. Only the outer folder's manager and the owner of / \
-      can create it. The command names the users who lose access.
+      See docs/sharing.md#share-a-folder.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -92,12 +83,7 @@ struct ShareRemoveCommand: ClientCommand {
       EXAMPLES:
         btrpc share remove /team /bob
 
-      The users lose access within seconds, even to files that they created or have open. The command warns about any \
-      access that remains, such as a grant on a single file.
-
-      DETAILS:
-      A folder without members stays shared, and only its manager has access. The owner of / can also remove the \
-      manager, and then becomes the manager.
+      The users lose access within seconds, even to their own files there.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -131,14 +117,10 @@ struct ShareEndCommand: ClientCommand {
       EXAMPLES:
         btrpc share end /team
 
-      The folder becomes private to its manager. If it is inside another shared folder, the members of the outer \
-      folder get access instead, and their public links to it work again. Grants on single files stay.
+      The folder becomes private to its manager. Inside another shared folder, that folder's members get access \
+      instead.
 
-      DETAILS:
-      If the folder has files of other users, ending the share would let those users reach their files. So such a \
-      folder becomes an automatic share instead, with its manager as the only member. A background task then makes \
-      the manager the owner of these files, once all of them fit the manager's quota. Afterwards, run the command \
-      again if you want an ordinary directory.
+      See docs/access-reference.md#ending-a-share.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -17,10 +17,9 @@ struct ShareLinkCommand: ClientCommand {
         btrpc share link /team/photo.jpg
         btrpc share link /team/holiday --expires 30d --password
 
-      Copy the address at once: it is printed only now. The link is served by 'btrpc web --listen', and you must have \
-      a login on that server. Use --url if the server is on another machine.
+      The address is printed only once. You need a login on the web server.
 
-      A visitor can read only what you may read at that moment, and nothing outside the link's folder.
+      See docs/sharing.md#create-public-links.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -100,8 +99,9 @@ struct ShareLinksCommand: ClientCommand {
         btrpc share links
         btrpc share links /team
 
-      You see your own links, and links to files that you own, manage or may write. The owner of / sees all links. The \
-      addresses are not stored, so the list cannot show them.
+      The addresses are not stored, so the list shows only ids.
+
+      See docs/access-reference.md#public-links.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -136,8 +136,7 @@ struct ShareUnlinkCommand: ClientCommand {
       EXAMPLES:
         btrpc share unlink 5f1c0e9b22d1
 
-      New requests are refused at once, and running downloads end within about a second. The link's creator, the \
-      file's owner, the manager of its shared folder and the owner of / can do this.
+      See docs/access-reference.md#public-links.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -15,8 +15,7 @@ struct ShareListCommand: ClientCommand {
         btrpc share list
         btrpc --json share list /team | jq -r '.[].share.writers[]'
 
-      The list also shows keys, links, and grants on single files inside each folder. The owner of / sees all shared \
-      folders.
+      The owner of / sees all shared folders.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -19,12 +19,9 @@ struct LoginAdd: AsyncParsableCommand {
         btrpc login add /ann --device phone
         sudo btrpc login add /ann --replace
 
-      Run this on the machine of 'btrpc web --listen', with a profile that can add users. Use sudo if the server runs \
-      as the service btrpc-web. The password is shown only now. It works at once, and gives the user's own access to \
-      files.
+      Run this on the web server's machine. The password is shown only once.
 
-      If the user does not exist yet, the command offers to add it, with the private folder NAME-private. --create \
-      does so without asking. If that is interrupted, run the command again.
+      See docs/web.md#logins.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -17,8 +17,9 @@ struct LoginCommand: AsyncParsableCommand {
         btrpc login list
         btrpc login remove /ann
 
-      A login lets a user reach their files with a name and a password, in a browser or by WebDAV. Run these commands \
-      on the machine of the web server.
+      Run these commands on the web server's machine, with sudo if it runs as the service btrpc-web.
+
+      See docs/web.md#logins.
       """,
     subcommands: [LoginAdd.self, LoginList.self, LoginRenew.self, LoginRemove.self])
 }
@@ -45,8 +46,8 @@ struct LoginList: AsyncParsableCommand {
       EXAMPLES:
         btrpc login list
 
-      Each login has a state: 'active', 'removed' if the domain refuses it, or 'unknown' if that cannot be checked. To \
-      see the logins of all servers, use 'btrpc user list'.
+      A login is 'active', 'removed' if the domain refuses it, or 'unknown'. 'btrpc user list' shows the logins of all \
+      servers.
       """,
     aliases: ["ls"])
 
@@ -93,8 +94,7 @@ struct LoginRemove: AsyncParsableCommand {
         btrpc login remove /ann --device phone
         btrpc login remove /ann /bob
 
-      The passwords stop working, and so do the logins' sessions and the links that they created. The user's other \
-      devices keep working.
+      Their sessions and public links end too.
       """,
     aliases: ["rm"])
 

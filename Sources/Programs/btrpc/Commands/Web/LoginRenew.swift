@@ -16,16 +16,10 @@ struct LoginRenew: AsyncParsableCommand {
         btrpc login renew /ann /bob
         sudo btrpc login renew /carol
 
-      Run this on the machine of the web server, with a profile that can add users. Passwords, sessions and public \
-      links stay, and the server needs no restart. 'btrpc doctor' names the logins that end soon.
+      Passwords, sessions and links stay. The exit status is 1 if a user also has a login on another server; repeat \
+      the command there.
 
-      DETAILS:
-      A login ends with its user, so the command also renews the user's certificate in the domain. A user who also has \
-      a profile must still renew that, with 'btrpc profile renew'.
-
-      No certificate outlasts its intermediate CA. If that ends soon, renew it first: 'btrpc profile renew --root-key'.
-
-      The exit status is 1 if a user has a login that this server does not hold. Run the command on its server, too.
+      See docs/access-reference.md#devices-and-logins.
       """)
 
   @OptionGroup var options: GlobalOptions

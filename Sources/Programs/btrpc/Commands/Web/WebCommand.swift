@@ -20,36 +20,15 @@ struct WebCommand: AsyncParsableCommand {
         btrpc web /home/ann --read-only
         btrpc web --listen :8443
 
-      The command opens a page with your files, and the domain's nodes and users. It serves the page only on this \
-      machine, with your permissions, until Ctrl-C. The printed address works once, for one browser, and is new each \
-      time.
+      By default, the page is served only on this machine, with your permissions. --listen serves other devices \
+      instead, to users with a password from 'btrpc login add'.
 
-      File managers can connect with the printed WebDAV address, user and password. These are also new each time. To \
-      keep them, use --port and --password-file.
-
-      --listen serves phones and other machines instead, over HTTPS. Each user logs in with a password from 'btrpc \
-      login add', and has their own permissions. Your profile is not used.
-
-      DETAILS:
-      By default, --listen uses a self-signed certificate: self-signed.pem in the directory of --logins. Give it to \
-      curl with --cacert. It covers the address in --url, and changes after 813 days, or when the server starts at a \
-      new address.
-
-      You can use your own certificate, or a reverse proxy:
-
-        btrpc web --listen :8443 --certificate fullchain.pem --key privkey.pem
-        btrpc web --listen 127.0.0.1:8080 --behind-proxy --url https://example.org
-
-      The server reloads your certificate within two seconds of a change, but never replaces a valid one with an \
-      invalid one. If it has no valid certificate, it still runs, and logs a warning. Files with certificates, keys \
-      and passwords may have CRLF line ends and a byte order mark.
-
-      With --listen, a request to http:// redirects a browser to https://. A file manager gets an error.
+      See docs/web.md.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Option(help: ArgumentHelp("Listen on this port (default: any free port).", valueName: "number"))
+  @Option(help: ArgumentHelp("Listen on this port; 0 chooses a free one.", valueName: "number"))
   var port: UInt16 = 0
 
   @Option(
