@@ -115,9 +115,13 @@ func (c *Client) ReadFile(ctx context.Context, path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close()
-	content := &contentBuffer{size: file.info.message.Size, data: []byte{}}
-	_, err = file.WriteTo(content)
+	return file.readAndClose()
+}
+
+func (f *File) readAndClose() ([]byte, error) {
+	defer f.Close()
+	content := &contentBuffer{size: f.info.message.Size, data: []byte{}}
+	_, err := f.WriteTo(content)
 	return content.data, err
 }
 

@@ -16,8 +16,11 @@ import (
 // FS returns a directory as a read-only filesystem, for [fs.WalkDir], http.FS, template.ParseFS and the like. The
 // context applies to all of its operations. Its files can seek, and read at an offset.
 //
-// As with os.DirFS, symbolic links are followed even if they lead out of the directory.
-func (c *Client) FS(ctx context.Context, directory string) fs.FS { return &treeFS{c, ctx, directory} }
+// As with os.Root, a symbolic link that leads out of the directory gives [fs.ErrPermission]. That check takes one call
+// for each name in a path, unless the directory is "/".
+func (c *Client) FS(ctx context.Context, directory string) fs.FS {
+	return &treeFS{c, ctx, path.Clean(directory)}
+}
 
 type treeFS struct {
 	client    *Client
@@ -25,13 +28,26 @@ type treeFS struct {
 	directory string
 }
 
-// withPath runs body with the path of a name in the domain, and reports errors as package fs requires.
-func withPath[T any](t *treeFS, verb string, name string, body func(context.Context, string) (T, error)) (T, error) {
-	var none T
+// openAttemptCountMax limits how often a file is looked up again because it was replaced while it was being opened.
+const openAttemptCountMax = 10
+
+var errReplaced = &Error{
+	Code: codes.Aborted, Reason: reasonConflict, Message: "the file was replaced while it was being opened: try again",
+}
+
+// withPlace runs body with the place of a name, and reports errors as package fs requires.
+func withPlace[T any](t *treeFS, verb string, name string, followsLast bool, body func(place) (T, error)) (T, error) {
+	var result, none T
 	if !fs.ValidPath(name) {
 		return none, &fs.PathError{Op: verb, Path: name, Err: fs.ErrInvalid}
 	}
-	result, err := body(t.ctx, path.Join(t.directory, name))
+	var err error = errReplaced
+	for i := 0; i < openAttemptCountMax && err == errReplaced; i++ {
+		var found place
+		if found, err = t.resolve(t.ctx, name, followsLast); err == nil {
+			result, err = body(found)
+		}
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		// os.IsNotExist knows only this value.
 		err = fs.ErrNotExist
@@ -42,25 +58,65 @@ func withPath[T any](t *treeFS, verb string, name string, body func(context.Cont
 	return result, nil
 }
 
-func (t *treeFS) Open(name string) (fs.File, error) {
-	return withPath(t, "open", name, func(ctx context.Context, path string) (fs.File, error) {
-		file, err := t.client.Open(ctx, path)
-		if err == nil || newError(err).Reason != reasonIsDirectory {
-			return fsFile{file}, err
+// openFile opens the file that was found. The node follows the path again, where a link may be by now.
+func (t *treeFS) openFile(found place, class callClass) (*File, error) {
+	file, err := t.client.open(t.ctx, found.path, class)
+	if err == nil && !found.holds(file) {
+		file.Close()
+		return nil, errReplaced
+	}
+	return file, err
+}
+
+func (t *treeFS) list(found place) *Listing {
+	listing := t.client.List(t.ctx, found.path)
+	listing.request.Known = found.known()
+	return listing
+}
+
+// describe returns the description of a place under the name that has led there.
+func (t *treeFS) describe(name string, found place, follows bool) (*FileInfo, error) {
+	if found.info == nil {
+		answer, err := t.client.files().Stat(t.ctx, &blocktreev1.StatRequest{Path: found.path, Follow: follows})
+		if err != nil {
+			return nil, err
 		}
-		info, err := t.client.Stat(ctx, path)
-		return &fsDirectory{name: name, info: info, listing: t.client.List(ctx, path)}, err
+		found.info = answer.Info
+	}
+	return newFileInfo(path.Join(t.directory, name), found.info)
+}
+
+func (t *treeFS) Open(name string) (fs.File, error) {
+	return withPlace(t, "open", name, true, func(found place) (fs.File, error) {
+		if found.info.GetType() != blocktreev1.FileType_FILE_TYPE_DIRECTORY {
+			file, err := t.openFile(found, longCall)
+			if err == nil {
+				file.info.name = path.Base(path.Join(t.directory, name))
+				return fsFile{file}, nil
+			} else if found.info != nil || newError(err).Reason != reasonIsDirectory {
+				return nil, err
+			}
+		}
+		info, err := t.describe(name, found, true)
+		return &fsDirectory{name: name, info: info, listing: t.list(found)}, err
 	})
 }
 
 func (t *treeFS) ReadFile(name string) ([]byte, error) {
-	return withPath(t, "open", name, t.client.ReadFile)
+	return withPlace(t, "open", name, true, func(found place) ([]byte, error) {
+		file, err := t.openFile(found, shortCall)
+		if err != nil {
+			return nil, err
+		}
+		return file.readAndClose()
+	})
 }
 
 // ReadDir returns stale entries with an error, so that walks, copies and searches do not pass as complete.
 func (t *treeFS) ReadDir(name string) ([]fs.DirEntry, error) {
-	listing := t.client.List(t.ctx, path.Join(t.directory, name))
-	entries, err := withPath(t, "readdir", name, func(context.Context, string) ([]fs.DirEntry, error) {
+	var listing *Listing
+	entries, err := withPlace(t, "readdir", name, true, func(found place) ([]fs.DirEntry, error) {
+		listing = t.list(found)
 		return sortedEntries(listing)
 	})
 	if err == nil && listing.IsStale() {
@@ -72,25 +128,22 @@ func (t *treeFS) ReadDir(name string) ([]fs.DirEntry, error) {
 }
 
 func (t *treeFS) Stat(name string) (fs.FileInfo, error) {
-	return withPath(t, "stat", name, func(ctx context.Context, path string) (fs.FileInfo, error) {
-		return t.client.Stat(ctx, path)
+	return withPlace(t, "stat", name, true, func(found place) (fs.FileInfo, error) {
+		return t.describe(name, found, true)
 	})
 }
 
 // Lstat and ReadLink implement fs.ReadLinkFS of Go 1.25.
 func (t *treeFS) Lstat(name string) (fs.FileInfo, error) {
-	return withPath(t, "lstat", name, func(ctx context.Context, path string) (fs.FileInfo, error) {
-		answer, err := t.client.files().Stat(ctx, &blocktreev1.StatRequest{Path: path, Follow: name == "."})
-		if err != nil {
-			return nil, err
-		}
-		return newFileInfo(path, answer.Info)
+	return withPlace(t, "lstat", name, false, func(found place) (fs.FileInfo, error) {
+		return t.describe(name, found, false)
 	})
 }
 
 func (t *treeFS) ReadLink(name string) (string, error) {
-	return withPath(t, "readlink", name, func(ctx context.Context, path string) (string, error) {
-		answer, err := t.client.files().ReadSymbolicLink(ctx, &blocktreev1.ReadSymbolicLinkRequest{Path: path})
+	return withPlace(t, "readlink", name, false, func(found place) (string, error) {
+		request := &blocktreev1.ReadSymbolicLinkRequest{Path: found.path, Known: found.known()}
+		answer, err := t.client.files().ReadSymbolicLink(t.ctx, request)
 		return answer.GetTarget(), err
 	})
 }

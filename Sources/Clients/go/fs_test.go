@@ -56,6 +56,72 @@ func TestFS(t *testing.T) {
 	expectReason(t, err, "CONFLICT")
 }
 
+func TestFSStaysInItsDirectory(t *testing.T) {
+	client, ctx := newDomain(t, 1).client(), limited(t)
+	must(t, client.MkdirAll(ctx, "/public/a"))
+	must(t, client.MkdirAll(ctx, "/public-not"))
+	must(t, client.WriteFile(ctx, "/public/a/f", []byte("public")))
+	must(t, client.WriteFile(ctx, "/public-not/f", []byte("secret")))
+	link := func(path, target string) {
+		_, err := client.files().MakeSymbolicLink(ctx, &blocktreev1.MakeSymbolicLinkRequest{Path: path, Target: target})
+		must(t, err)
+	}
+	for name, target := range map[string]string{
+		"relative": "a/../a", "absolute": "/public/a", "a/g": "../relative/f", "loop": "loop",
+		"up": "../public-not", "out": "/public-not", "around": "/public/../public-not", "a/h": "/public-not/f",
+	} {
+		link("/public/"+name, target)
+	}
+	link("/current", "public")
+	tree := client.FS(ctx, "/public/")
+	for _, name := range []string{"relative/f", "absolute/f", "a/g"} {
+		if data, err := fs.ReadFile(tree, name); err != nil || string(data) != "public" {
+			t.Errorf("%s gives %q, %v", name, data, err)
+		}
+	}
+	if data, err := fs.ReadFile(client.FS(ctx, "/current"), "a/g"); err != nil || string(data) != "public" {
+		t.Errorf("a directory that is a link gives %q, %v", data, err)
+	}
+	for _, name := range []string{"up", "up/f", "out/f", "out/missing", "around/f", "a/h"} {
+		_, opening := tree.Open(name)
+		_, reading := fs.ReadFile(tree, name)
+		_, listing := fs.ReadDir(tree, name)
+		_, describing := fs.Stat(tree, name)
+		for _, err := range []error{opening, reading, listing, describing} {
+			if !errors.Is(err, fs.ErrPermission) {
+				t.Errorf("%s gives %v", name, err)
+			}
+		}
+	}
+	_, err := tree.Open("loop")
+	expectReason(t, err, "LOOP")
+	if found, err := fs.Glob(tree, "*/f"); err != nil || strings.Join(found, " ") != "a/f absolute/f relative/f" {
+		t.Errorf("a search gives %v, %v", found, err)
+	}
+	confined := tree.(*treeFS)
+	if target, err := confined.ReadLink("out"); err != nil || target != "/public-not" {
+		t.Errorf("the link itself gives %q, %v", target, err)
+	}
+
+	// A writer swaps the directory for a link after it was checked.
+	directory, err := confined.resolve(ctx, "a", true)
+	must(t, err)
+	file, err := confined.resolve(ctx, "a/f", true)
+	must(t, err)
+	must(t, client.Rename(ctx, "/public/a", "/public/b"))
+	link("/public/a", "/public-not")
+	if _, err := confined.openFile(file, shortCall); err != errReplaced {
+		t.Errorf("opening through the new link gives %v", err)
+	}
+	found, _, err := confined.lookUp(ctx, directory, "f", true)
+	if err != nil || found.info.ContentToken != file.info.ContentToken {
+		t.Errorf("a lookup gives %v, %v", found.info, err)
+	}
+	if entries, err := sortedEntries(confined.list(directory)); err != nil || len(entries) != 3 {
+		t.Errorf("a listing gives %v, %v", entries, err)
+	}
+}
+
 // A damagedProcess lists "/" without descriptions, and can read nothing else.
 type damagedProcess struct{ scriptedProcess }
 

@@ -40,5 +40,5 @@ func checked[T any](c *checkedFS, read func(fs.FS, string) (T, error), name stri
 func leadsNowhere(err error) bool {
 	reason := newError(err).Reason
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) || reason == reasonNotDirectory ||
-		reason == reasonLoop
+		reason == reasonLoop || errors.Is(err, errLinkLeadsOut)
 }
