@@ -114,7 +114,9 @@ struct Person: Sendable {
   private static func profile(at path: String, issuedBy owner: Client) async throws -> Profile {
     let directory = String(path.dropFirst())
     let request = try Profile.makeKeysAndRequest(at: directory)
-    try Profile.join(try await owner.issueCredential(.user, at: path, request: request), in: directory)
+    // Visitors come back with new keys.
+    let package = try await owner.issueCredential(.user, at: path, request: request, refusesFormerPath: false)
+    try Profile.join(package, in: directory)
     return try Profile(contentsOf: directory)
   }
 }

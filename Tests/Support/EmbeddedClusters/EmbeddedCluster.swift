@@ -207,7 +207,9 @@ package final class EmbeddedCluster: LiveCluster {
   package func addUser(_ path: String) async throws -> Profile {
     let directory = "\(self.scratch.path)/profile-\(UUID())"
     let request = try Profile.makeKeysAndRequest(at: directory)
-    let package = try await self.withClient { try await $0.issueCredential(.user, at: path, request: request) }
+    let package = try await self.withClient {
+      try await $0.issueCredential(.user, at: path, request: request, refusesFormerPath: false)
+    }
     try Profile.join(package, in: directory)
     return try await self.admittedProfile(in: directory)
   }

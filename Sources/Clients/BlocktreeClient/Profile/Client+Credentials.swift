@@ -26,15 +26,15 @@ extension Client {
   ///   - replaces: whether to replace an existing credential, whose keys then no longer work. If a node gets other
   ///     keys, its former ones are revoked.
   ///   - refusesFormerPath: whether to refuse a new user the path of a removed principal. Files and permissions refer
-  ///     to paths, so the new user would inherit them.
+  ///     to paths, so the new user would inherit them. Nil to refuse that unless `replaces` is set.
   /// - Throws: `BlocktreeError` with ``BlocktreeError/Reason/formerPrincipal`` in that case. Nothing was done.
   public func issueCredential(
     _ kind: CredentialKind, at path: String, request: String, lifetime: Duration? = nil, replaces: Bool = false,
-    refusesFormerPath: Bool = false
+    refusesFormerPath: Bool? = nil
   ) async throws -> JoinPackage {
     try await self.issueCredential(
-      kind, at: path, request: request, lifetime: lifetime, replaces: replaces, refusesFormerPath: refusesFormerPath,
-      device: nil)
+      kind, at: path, request: request, lifetime: lifetime, replaces: replaces,
+      refusesFormerPath: refusesFormerPath ?? !replaces, device: nil)
   }
 
   /// Issues a credential, which is a device's if it has a claim from ``Devices/claim(named:of:isLogin:)``.

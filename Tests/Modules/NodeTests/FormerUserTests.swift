@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import DaemonClusters
+import EmbeddedClusters
+import Testing
+import Trust
+
+@testable import BlocktreeClient
+
+@Suite("The path of a removed user", .timeLimit(.minutes(5)))
+struct FormerUserTests {
+  @Test("the library gives it to a new user only on request")
+  func reuse() async throws {
+    try await EmbeddedCluster.with(1) { cluster in
+      try await cluster.withClient { owner in
+        _ = try await owner.issueCredential(.user, at: "/ann", request: Profile.credentialRequest(for: PrincipalKeys()))
+        try await owner.removeCredential("/ann")
+        let request = try Profile.credentialRequest(for: PrincipalKeys())
+        let error = await #expect(throws: BlocktreeError.self) {
+          try await owner.issueCredential(.user, at: "/ann", request: request)
+        }
+        #expect(error?.reason == .formerPrincipal)
+        _ = try await owner.issueCredential(.user, at: "/ann", request: request, replaces: true)
+      }
+    }
+  }
+}
