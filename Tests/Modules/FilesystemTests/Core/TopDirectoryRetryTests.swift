@@ -95,6 +95,18 @@ struct TopDirectoryRetryTests {
     }
   }
 
+  @Test("At a storage-only site, an append is applied once after a drain", arguments: ["f", "d/f", "new", "d/new"])
+  func drained(name: String) async throws {
+    try await self.with([.sector]) { sender, site in
+      try await sender.filesystem.makeDirectory("/site/d")
+      for existing in ["/site/f", "/site/d/f"] { try await sender.filesystem.put(existing, []) }
+      try await sender.send(Self.first(Self.append(name)))
+      try await site.drain()
+      try await sender.send(Self.append(name))
+      #expect(try await sender.filesystem.get("/site/\(name)") == [97])
+    }
+  }
+
   @Test("At a storage-only site, an append is applied once after its file was removed or replaced")
   func storageOnly() async throws {
     try await self.with([.sector]) { sender, _ in

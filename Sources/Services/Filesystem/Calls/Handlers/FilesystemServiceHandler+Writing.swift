@@ -213,7 +213,7 @@ extension FilesystemServiceHandler {
     do throws(FilesystemError) {
       try await upload.append(Array(data))
       let info: FileInfo = try await upload.finish(modified: nil)
-      if isInTopDirectory { await repeated.copyResult(about: info.fileID, from: upload.parent.fileID.generation) }
+      await repeated.copyResult(about: info.fileID, from: upload.parent.fileID.generation)
       return info
     } catch {
       await upload.abandon()

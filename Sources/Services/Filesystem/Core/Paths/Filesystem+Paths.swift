@@ -511,12 +511,33 @@ extension Filesystem {
       let file = try await self.attemptFileLookup(
         path, for: caller, follow: follow, needsMember: needsMember, rotating: keys)
     else { return nil }
-    // The lookup reads the name before the record. A file with its first links part was not renamed in between. The
-    // names in a site's top directory are not read again, because that would depend on the parent cluster.
+    // The lookup reads the name before the record. A file with its first links part was not renamed in between.
     guard file.state.type == .file, file.known.record.links.part.version > 1, let parent = file.place.parentWithinHome,
-      let name = file.place.nameWithinHome, !self.isHomeStoredElsewhere(parent.fileID)
+      let name = file.place.nameWithinHome
     else { return file }
-    return try await self.newestEntry(name, in: parent)?.entry?.fileID == file.state.fileID ? file : nil
+    do throws(FilesystemError) {
+      return try await self.confirmsName(name, in: parent, of: file.known.record, key: file.state.key) ? file : nil
+    } catch {
+      throw self.convertToParentUnreachable(error, about: [parent])
+    }
+  }
+
+  /// Whether a file has a name for as long as its links part is that of this record.
+  private func confirmsName(
+    _ name: PathComponent, in directory: InodeState, of record: InodeRecord, key: FileKey?
+  ) async throws(FilesystemError) -> Bool {
+    // A marked file can lose its name in another cluster, without a further change of its record.
+    if directory.fileID.generation != record.fileID.generation, record.links.part.pending?.directory == directory.fileID
+    {
+      _ = try await self.reconcileMark(record.fileID, in: directory, mayDeleteNameless: false)
+      return false
+    }
+    // The files in a site's top directory know their names, so changing them does not need the parent cluster.
+    guard record.foreignParent == directory.fileID, let key, let copied = record.copiedName(key: key) else {
+      return try await self.recordAndEntry(for: name, in: directory)?.entry?.fileID == record.fileID
+    }
+    if copied == name { return true }
+    return try await self.newestEntry(name, in: directory)?.entry?.fileID == record.fileID
   }
 
   /// Runs `body`. Returns nil if it throws `notFound` because one of the inodes in `states` was removed.

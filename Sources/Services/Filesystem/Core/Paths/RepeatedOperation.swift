@@ -95,11 +95,13 @@ struct RepeatedOperation: Sendable {
     return nil
   }
 
-  /// Copies the result of a retry from `generation` to this node's cluster. The first attempt may still arrive, and
-  /// looks only there.
+  /// Copies the result from `generation` to this node's cluster, if another attempt might look only there.
+  ///
+  /// A first attempt that arrives after its retry does not ask the parent cluster. A retry does not ask a cluster below
+  /// once that is drained.
   func copyResult(about file: FileID, from generation: Generation) async {
-    guard !self.request.isFirstAttempt, generation != self.core.sectors.generation,
-      let operation = self.request.identifiedOperation
+    guard generation != self.core.sectors.generation, let operation = self.request.identifiedOperation,
+      !self.request.isFirstAttempt || generation != self.core.home.fileID.generation
     else { return }
     // The change is made, so a failure must not be reported.
     try? await self.core.results.store(operation, about: file)

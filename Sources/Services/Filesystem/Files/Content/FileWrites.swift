@@ -78,9 +78,7 @@ package struct FileWrites: Sendable {
         try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
       }
       guard let info = outcome.info else { return nil }
-      if !place.otherGenerations.isEmpty {
-        await repeated.copyResult(about: info.fileID, from: state.fileID.generation)
-      }
+      await repeated.copyResult(about: info.fileID, from: state.fileID.generation)
       return info.seen(by: request.caller, place.access)
     }
   }
