@@ -216,7 +216,7 @@ package: ## Makes a Debian package, an archive for other systems, and their chec
 BASE ?=
 
 .PHONY: image
-image: release ## Builds the container image `blocktree` with podman, docker or buildah, or with ENGINE=NAME.
+image: release ## Builds the container image `localhost/blocktree` with podman, docker, buildah or ENGINE=NAME.
 	@scripts/install-packages $(PACKAGE_PACKAGES)
 	scripts/package --compression none $(SHIPPED) .build/shipped/checkouts .build/image
 	rm -r .build/image/symbols

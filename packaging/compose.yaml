@@ -3,7 +3,7 @@
 name: blocktree
 
 x-common: &common
-  image: blocktree
+  image: localhost/blocktree
   pull_policy: never
   read_only: true
   tmpfs: [/tmp]
