@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"testing"
 	"time"
+
+	"example.org/blocktree/blocktreev1"
 )
 
 func TestHeldFileElectsALeader(t *testing.T) {
@@ -58,6 +60,25 @@ func TestHeldFileElectsALeader(t *testing.T) {
 	expectReason(t, err, "ALREADY_EXISTS")
 	_, err = client.HoldFile(ctx, "/app/large", make([]byte, 64<<10+1))
 	expectReason(t, err, "TOO_LARGE")
+}
+
+func TestUnlockReportsARemovedHeldFile(t *testing.T) {
+	client, ctx := newDomain(t, 1).client(), limited(t)
+	var holders [3]*Lock
+	for index := range holders {
+		var err error
+		holders[index], err = client.HoldFile(ctx, "/entry", []byte("here"))
+		if must(t, err); index < 2 {
+			_, err = client.files().Remove(ctx, &blocktreev1.RemoveRequest{Path: "/entry"})
+			must(t, err)
+		}
+		if index == 0 {
+			expectReason(t, holders[0].Unlock(), "FENCED")
+		}
+	}
+	expectReason(t, holders[1].Unlock(), "FENCED")
+	expectContent(t, client, "/entry", "here")
+	must(t, holders[2].Unlock())
 }
 
 func TestHeldFileResumesAfterAnOutage(t *testing.T) {

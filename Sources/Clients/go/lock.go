@@ -119,7 +119,7 @@ func (c *Client) newLock(path string, lease *lockLease) *Lock {
 	lock.life, lock.end = context.WithCancel(c.background)
 	lock.validity, lock.suspend = context.WithCancel(lock.life)
 	go lock.hold(c.background, lease)
-	go lock.checkPath(c)
+	go lock.watchPath(c)
 	return lock
 }
 
@@ -225,6 +225,10 @@ func (l *Lock) hold(ctx context.Context, lease *lockLease) {
 		l.releaseFailure = newClosedError()
 		return
 	}
+	// The periodic check may not have seen a removal yet.
+	if l.isHeldFile && l.Err() == nil && l.isGone(ctx, lease.client) {
+		l.noteRelease(newGoneError())
+	}
 	lease.removeHeldFile()
 	if l.Err() == nil {
 		l.noteRelease(lease.release(ctx))
@@ -260,19 +264,26 @@ func (l *Lock) noteRelease(err *Error) {
 	}
 }
 
-// checkPath withdraws the lock when its path leads to another file, which a second holder could lock. A missing file
-// has no holder, but a held file must be visible.
-func (l *Lock) checkPath(c *Client) {
+func (l *Lock) watchPath(c *Client) {
 	for sleep(l.life, pathCheckInterval) {
-		found, err := c.findFile(l.life, l.path)
-		isReplaced := err == nil && !proto.Equal(found, l.fileID)
-		isHidden := err != nil &&
-			contains([]string{reasonNotFound, reasonNotDirectory, reasonPermissionDenied}, newError(err).Reason)
-		if isReplaced || l.isHeldFile && isHidden {
-			l.noteRenewal(time.Time{}, &Error{Message: "its file was replaced or removed"})
+		if l.isGone(l.life, c) {
+			l.noteRenewal(time.Time{}, newGoneError())
 		}
 	}
 }
+
+// isGone reports whether the path leads to another file, which a second holder could lock. A missing file has no
+// holder, but a held file must be visible.
+func (l *Lock) isGone(ctx context.Context, c *Client) bool {
+	found, err := c.findFile(ctx, l.path)
+	if err == nil {
+		return !proto.Equal(found, l.fileID)
+	}
+	hiding := []string{reasonNotFound, reasonNotDirectory, reasonPermissionDenied}
+	return l.isHeldFile && contains(hiding, newError(err).Reason)
+}
+
+func newGoneError() *Error { return &Error{Reason: reasonFenced, Message: "its file was replaced or removed"} }
 
 // findFile returns the id of the file that a path leads to. Unlike Stat, it does not open a closed client again.
 func (c *Client) findFile(ctx context.Context, path string) (id *blocktreev1.FileId, err error) {

@@ -131,6 +131,9 @@ struct HeldFileTests {
             try await Task.sleep(for: .seconds(600))
           }
         }
+        await expectError("FENCED") {
+          try await client.withHeldFile("/brief", content: []) { _ in try await client.remove("/brief") }
+        }
         await expectError("FENCED") { try await holder.end() }
         #expect(holder.last?.validMs == 0)
       }

@@ -61,10 +61,15 @@ extension Client {
   func waitForReplacement(of file: FileID, at path: String, orRemoval: Bool) async throws {
     while true {
       try await Task.sleep(for: Self.lockPathCheckInterval)
-      do { if try await self.stat(path).id != file { return } } catch {
-        let reason: BlocktreeError.Reason? = (error as? BlocktreeError)?.reason
-        if orRemoval, reason == .notFound || reason == .notDirectory || reason == .permissionDenied { return }
-      }
+      if await self.isReplaced(file, at: path, orRemoved: orRemoval) { return }
+    }
+  }
+
+  /// False if that cannot be found out.
+  func isReplaced(_ file: FileID, at path: String, orRemoved: Bool) async -> Bool {
+    do { return try await self.stat(path).id != file } catch {
+      let reason: BlocktreeError.Reason? = (error as? BlocktreeError)?.reason
+      return orRemoved && (reason == .notFound || reason == .notDirectory || reason == .permissionDenied)
     }
   }
 

@@ -49,7 +49,13 @@ extension Client {
     try await self.withRenewedHeldFile(path, content: content, until: patience.map { .now + $0 }) { lock in
       let file: HeldFile = HeldFile(lock: lock)
       return try await race {
-        try await body(file)
+        let result: Result = try await body(file)
+        // The periodic check may not have seen a removal yet.
+        await OpenFile.withMaintenanceTimeout {
+          if await self.isReplaced(lock.file, at: path, orRemoved: true) { file.isGone.set() }
+        }
+        guard !file.isGone.isSet else { throw BlocktreeError.heldFileGone }
+        return result
       } against: {
         defer { file.isGone.set() }
         try await self.waitForReplacement(of: lock.file, at: path, orRemoval: true)

@@ -330,7 +330,12 @@ class Lock:
             self._is_released = True
             try:
                 self.check()
-                self._end(self._timeout)
+                deadline: float = now() + self._timeout
+                # The periodic check may not have seen a removal yet.
+                if self._held is not None and self._is_gone():
+                    self._has_ended.set()
+                    self.check()
+                self._end(max(deadline - now(), min(self._timeout, ANSWER_TIMEOUT)))
             finally:
                 self._stop()
 
@@ -409,12 +414,13 @@ class Lock:
     def _check_path(self) -> None:
         """Withdraws the lock when its path leads to another file, which a second client could lock."""
         while not self._has_ended.wait(PATH_CHECK_INTERVAL):
-            try:
-                is_gone: bool = (
-                    self._files.Stat(fs.StatRequest(path=self.path, follow=True)).info.file_id != self._file_id
-                )
-            except Error as error:
-                # A missing file has no second holder. But a held file's lock promises that the file exists.
-                is_gone = self._held is not None and error.reason in PATH_GONE
-            if is_gone:
+            if self._is_gone():
                 self._has_ended.set()
+
+    def _is_gone(self) -> bool:
+        """False if that cannot be found out."""
+        try:
+            return bool(self._files.Stat(fs.StatRequest(path=self.path, follow=True)).info.file_id != self._file_id)
+        except Error as error:
+            # A missing file has no second holder. But a held file's lock promises that the file exists.
+            return self._held is not None and error.reason in PATH_GONE

@@ -140,3 +140,14 @@ def test_the_holder_of_a_removed_file_loses_its_lock_and_leaves_its_successor_al
         with pytest.raises(blocktree.Fenced):
             first.release()
         assert domain.read(path) == b"second"
+
+
+@pytest.mark.parametrize("has_successor", [False, True])
+def test_a_release_reports_a_removal_that_no_check_has_seen(domain, folder, monkeypatch, has_successor):
+    monkeypatch.setattr(_lock, "PATH_CHECK_INTERVAL", 3600)
+    first = domain.lock(path := f"{folder}/held", content=b"first")
+    domain.remove(path)
+    with domain.lock(path, content=b"second") if has_successor else contextlib.nullcontext():
+        with pytest.raises(blocktree.Fenced):
+            first.release()
+        assert domain.exists(path) == has_successor
