@@ -394,14 +394,15 @@ struct DiagnosisTests {
     #expect(
       finding(.refused)?.problem
         == "/site/node2 does not answer: nothing listens at 10.0.0.2:7777; /site/node2 is not connected to /node1")
-    #expect(finding(.refused)?.remedy.hasPrefix("if it runs behind NAT, check its connection to the relay") == true)
+    #expect(finding(.refused)?.alternatives == "if it runs behind NAT, check its connection to the relay")
     #expect(finding(.expired)?.problem.hasSuffix("the certificate has expired") == true)
   }
 
   @Test("A site that cannot reach its working parent is told the addresses for cluster.seeds")
   func strandedSite() {
     func remedy(_ site: DomainFacts.Process, parent: [DomainFacts.Process] = Self.members()) -> String {
-      Self.diagnosis(parent + [site]).findings.first { $0.about == ["/site/node1"] }?.remedy ?? "no finding"
+      let finding = Self.diagnosis(parent + [site]).findings.first { $0.about == ["/site/node1"] }
+      return [finding?.remedy, finding?.alternatives].compactMap { $0 }.joined(separator: "\n")
     }
     let advice = #"set cluster.seeds to ["10.0.0.1:7777", "10.0.0.2:7777", "10.0.0.3:7777"]"#
     var site = Self.process(Self.status(1, of: 1, in: "/site"))
@@ -421,7 +422,7 @@ struct DiagnosisTests {
     var hidden = Self.silent(1, .refused, in: "/site")
     #expect(remedy(hidden) == "start it on its machine")
     hidden.relayAnswer = "/site/node1 is not connected to /node1"
-    #expect(remedy(hidden).contains(advice))
+    #expect(remedy(hidden).hasPrefix("start it on its machine\n") && remedy(hidden).contains(advice))
   }
 
   @Test("The causes of failed connections are recognized")

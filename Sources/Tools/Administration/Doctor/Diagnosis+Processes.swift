@@ -78,19 +78,21 @@ extension Diagnosis {
     // A private address may belong to another machine here, so the direct error does not show that the node is down.
     let answers: [String] = fault.mayBeReachableByOthers ? processes.compactMap(\.relayAnswer) : []
     let relay: String = answers.isEmpty ? "" : "; \(self.list(answers))"
-    let relayRemedy: String =
-      answers.isEmpty ? "" : "if \(it) runs behind NAT, check its connection to the relay; otherwise "
     func finding(_ why: String, _ remedy: String, _ command: String? = nil) -> Finding {
-      Finding(severity, names, "\(subject): \(why)\(relay)\(warning)", relayRemedy + remedy, command)
+      var finding: Finding = Finding(severity, names, "\(subject): \(why)\(relay)\(warning)", remedy, command)
+      if !answers.isEmpty { finding.addAlternative("if \(it) runs behind NAT, check its connection to the relay") }
+      return finding
     }
     let time = Format.time(facts.now, seconds: true)
     switch fault {
     case .refused:
+      var stopped: Finding = finding(
+        "nothing listens at \(address)", "start \(it) on its machine", "btnode run --dir DIR")
       // A gateway listens only once it has reached its cluster.
-      let isGateway: Bool = processes.contains { $0.services.contains("filesystem") && !$0.services.contains("sector") }
-      let waits: String =
-        isGateway ? "a running gateway may be waiting for a current address in cluster.seeds; otherwise " : ""
-      return finding("nothing listens at \(address)", "\(waits)start \(it) on its machine", "btnode run --dir DIR")
+      if processes.contains(where: { $0.services.contains("filesystem") && !$0.services.contains("sector") }) {
+        stopped.addAlternative("a running gateway may be waiting for a current address in cluster.seeds")
+      }
+      return stopped
     case .timedOut:
       return finding(
         "no response from \(address)",

@@ -35,6 +35,8 @@ package struct Finding: Hashable, Sendable, Encodable {
   package var remedy: String
   /// The command to run. The user must replace words in capital letters.
   package var command: String?
+  /// Advice for less likely causes, as clauses. It follows the command.
+  package private(set) var alternatives: String?
   /// The relevant page of the manual, relative to the top of the project, as in alerts.
   package var manual: String?
 
@@ -44,6 +46,10 @@ package struct Finding: Hashable, Sendable, Encodable {
     self.problem = problem
     self.remedy = remedy
     self.command = command
+  }
+
+  mutating func addAlternative(_ advice: String) {
+    self.alternatives = self.alternatives.map { "\($0); \(advice)" } ?? advice
   }
 }
 
@@ -170,6 +176,9 @@ package struct Diagnosis: Sendable {
       lines.append(mark + finding.problem)
       lines.append(
         String(repeating: " ", count: mark.count) + finding.remedy + (finding.command.map { ": \($0)" } ?? ""))
+      if let alternatives = finding.alternatives {
+        lines.append(String(repeating: " ", count: mark.count) + alternatives)
+      }
       if finding.severity != .info, let manual = finding.manual {
         lines.append(String(repeating: " ", count: mark.count) + "see \(manual)")
       }

@@ -41,10 +41,12 @@ struct StrandedSite {
       "if the nodes of \(self.parent.directory) were replaced while the site was off, set cluster.seeds to "
       + "[\(seeds.joined(separator: ", "))] in the site's node.json files, and restart its nodes"
     var finding: Finding = finding
-    // The remedy must end with the clause that introduces its command.
-    let isFirst: Bool = self.isConfirmed || finding.command != nil
-    finding.remedy = isFirst ? "\(advice); if not, \(finding.remedy)" : "\(finding.remedy); \(advice)"
-    if self.isConfirmed { finding.manual = "docs/sites.md#replace-the-parents-nodes" }
+    if self.isConfirmed {
+      finding.remedy = "\(advice); if not, \(finding.remedy)"
+      finding.manual = "docs/sites.md#replace-the-parents-nodes"
+    } else {
+      finding.addAlternative(advice)
+    }
     return finding
   }
 }

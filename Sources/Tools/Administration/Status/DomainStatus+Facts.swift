@@ -20,7 +20,9 @@ extension DomainStatus {
       return Cluster(directory, processes, cluster)
     }
     self.findings = Diagnosis(facts).findings.map {
-      Finding(health: Health($0.severity), problem: $0.problem, remedy: $0.remedy, command: $0.command)
+      Finding(
+        health: Health($0.severity), problem: $0.problem, remedy: $0.remedy, command: $0.command,
+        alternatives: $0.alternatives)
     }
     self.tasks = facts.tasks
   }

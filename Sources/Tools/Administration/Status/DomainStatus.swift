@@ -59,9 +59,12 @@ package struct DomainStatus: Sendable {
     package var problem: String
     package var remedy: String
     package var command: String?
+    /// Advice for less likely causes.
+    package var alternatives: String?
 
-    package init(health: Health, problem: String, remedy: String, command: String? = nil) {
+    package init(health: Health, problem: String, remedy: String, command: String? = nil, alternatives: String? = nil) {
       (self.health, self.problem, self.remedy, self.command) = (health, problem, remedy, command)
+      self.alternatives = alternatives
     }
   }
 

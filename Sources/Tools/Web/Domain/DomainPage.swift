@@ -40,10 +40,12 @@ package struct DomainView: Sendable {
         HTML(
           "div", ["class": "command"], HTML("code", [:], .text(Terminal.escaped(command))), Self.copyButton)
       }
+      let alternatives: HTML? = finding.alternatives.map { HTML("div", [:], .text(Terminal.escaped($0))) }
       return HTML(
         "li", ["class": finding.health.rawValue],
         HTML("strong", [:], .text(Terminal.escaped(finding.problem))),
-        HTML("div", [:], .text(Terminal.escaped(finding.remedy))), command ?? .none)
+        HTML("div", [:], .text(Terminal.escaped(finding.remedy))), command ?? .none,
+        alternatives ?? .none)
     }
     var words: String = rows.isEmpty ? "All is well." : "Everything works, but there are recommendations:"
     if !self.status.omissions.isEmpty { words = "No problems in the part that you may see." }
