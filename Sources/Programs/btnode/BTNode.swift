@@ -37,7 +37,7 @@ struct BTNode: AsyncParsableCommand {
     SharedThreads.limit()
     do {
       var command = try Self.parseAsRoot(
-        CommandSuggestion.withoutFutileHelp(Array(CommandLine.arguments.dropFirst()), of: Self.self))
+        CommandSuggestion.withoutFutileHelp(Array(ProgramArguments.texts.dropFirst()), of: Self.self))
       if var asynchronous = command as? any AsyncParsableCommand {
         try await asynchronous.run()
       } else {
@@ -54,7 +54,7 @@ struct BTNode: AsyncParsableCommand {
       Glibc.exit(1)
     } catch {
       guard Self.exitCode(for: error) == .validationFailure,
-        let suggestion = CommandSuggestion.line(for: Array(CommandLine.arguments.dropFirst()), of: Self.self)
+        let suggestion = CommandSuggestion.line(for: Array(ProgramArguments.texts.dropFirst()), of: Self.self)
       else { Self.exit(withError: error) }
       Output.error("\(Self.fullMessage(for: error))\n\(suggestion)")
       Glibc.exit(ExitCode.validationFailure.rawValue)

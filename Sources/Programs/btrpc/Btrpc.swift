@@ -67,10 +67,7 @@ struct Btrpc: AsyncParsableCommand {
   /// The arguments, with bytes that are not valid text encoded by ``LocalNameEncoding``. Swift's own list replaces such
   /// bytes, so that files with such names could not be found.
   private static var arguments: [String] {
-    UnsafeBufferPointer(start: CommandLine.unsafeArgv, count: Int(CommandLine.argc)).dropFirst().compactMap {
-      argument in
-      argument.map { LocalNameEncoding.stored(UnsafeRawBufferPointer(start: $0, count: strlen($0))) }
-    }
+    ProgramArguments.bytes.dropFirst().map { LocalNameEncoding.stored($0) }
   }
 
   private static func isUnknownCommand(_ word: String) -> Bool {

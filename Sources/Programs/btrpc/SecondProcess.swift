@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import CommandParsing
 internal import FoundationEssentials
 internal import Glibc
 internal import Signals
@@ -26,8 +27,8 @@ enum SecondProcess {
     defer { for variable in variables { free(variable) } }
     var pid: pid_t = 0
     // Pass the arguments unchanged, byte by byte.
-    let code = ChildSignalSettings.withSpawnAttributes(joining: group) {
-      posix_spawn(&pid, "/proc/self/exe", &actions, $0, CommandLine.unsafeArgv, &variables)
+    let code = ChildSignalSettings.withSpawnAttributes(joining: group) { attributes in
+      ProgramArguments.withVector { posix_spawn(&pid, "/proc/self/exe", &actions, attributes, $0, &variables) }
     }
     guard code == 0 else {
       close(ends[0])

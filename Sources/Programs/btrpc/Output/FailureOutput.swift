@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 internal import Trees
+internal import CommandParsing
 
 private import struct Synchronization.Atomic
 
@@ -24,7 +25,7 @@ enum FailureOutput {
   }
 
   /// Read from the arguments, so that it also holds for a command line that cannot be parsed.
-  static let isJSON: Bool = CommandLine.arguments.dropFirst().prefix { $0 != "--" }.contains("--json")
+  static let isJSON: Bool = ProgramArguments.texts.dropFirst().prefix { $0 != "--" }.contains("--json")
   private static let hasPrinted: Atomic<Bool> = Atomic(false)
 
   private static let mayBeDone: Atomic<Bool> = Atomic(false)

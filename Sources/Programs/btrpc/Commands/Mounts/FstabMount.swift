@@ -3,6 +3,7 @@
 internal import ArgumentParser
 internal import BlocktreeClient
 private import CLinux
+internal import CommandParsing
 private import Glibc
 package import Trees
 
@@ -148,7 +149,7 @@ package struct FstabMount: Sendable {
 
   /// Whether mount(8) has started this process.
   static var isInvokedByMount: Bool {
-    CommandLine.arguments.first?.split(separator: "/").last.map(String.init) == self.name
+    ProgramArguments.texts.first?.split(separator: "/").last.map(String.init) == self.name
   }
 
   /// Mounts the filesystem, or prints an error.
@@ -204,7 +205,7 @@ enum TargetMountNamespace {
     defer { close(file) }
     guard blocktree_enter_mount_namespace(file) == 0 else { throw self.failure(path) }
     setenv(self.markerEnvironmentVariable, "1", 1)
-    execv("/proc/self/exe", CommandLine.unsafeArgv)
+    _ = ProgramArguments.withVector { execv("/proc/self/exe", $0) }
     throw self.failure("cannot start btrpc in the namespace \(path)")
   }
 
