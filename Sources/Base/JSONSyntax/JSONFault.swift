@@ -14,7 +14,7 @@ package struct JSONFault: Error, Hashable, Sendable, CustomStringConvertible {
 
   package var description: String { "line \(self.line), column \(self.column): \(self.problem)" }
 
-  /// Finds the first error by RFC 8259; nil if there is none. A byte order mark is accepted.
+  /// Finds the first error; nil if there is none.
   ///
   /// - Parameter allowsLastComma: whether to accept a comma after the last element, as Foundation does.
   package init?(in bytes: [UInt8], allowsLastComma: Bool = true) {
@@ -31,6 +31,13 @@ package struct JSONFault: Error, Hashable, Sendable, CustomStringConvertible {
     // Do not count continuation bytes of UTF-8 characters.
     self.column = text.reversed().prefix { $0 != UInt8(ascii: "\n") }.count { $0 & 0xc0 != 0x80 } + 1
     self.problem = problem
+  }
+
+  package static func repetition(of name: String) -> String { "\(name.debugDescription) is given twice; remove one" }
+
+  /// Throws the first error. Call this before a decoder of Foundation, which would ignore a repeated name.
+  package static func check(_ bytes: some Sequence<UInt8>) throws(JSONFault) {
+    if let fault = JSONFault(in: Array(bytes)) { throw fault }
   }
 
   /// Why a decoder refused a text: the first syntax error, or else the missing or invalid value.

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Parses JSON by RFC 8259. A byte order mark is accepted.
+/// Parses JSON by RFC 8259. A byte order mark is accepted. A name that is repeated in an object is not.
 package struct JSONParser {
   private let bytes: ArraySlice<UInt8>
   private let allowsLastComma: Bool
   private let depthMax: Int
   private var position: Int
 
+  private static let shownNameByteCountMax: Int = 100
   private static let notUTF8: String = "this is not UTF-8; save the text as UTF-8"
   private static let escapes: [UInt8: UInt8] = Dictionary(
     uniqueKeysWithValues: zip("\"\\/bfnrt".utf8, "\"\\/\u{8}\u{c}\n\r\t".utf8))
@@ -64,8 +65,9 @@ package struct JSONParser {
     }
     if self.take("{") {
       var members: [JSONValue.Member] = []
+      var names: Set<[UInt8]> = []
       while try self.hasElement(before: "}", isFirst: members.isEmpty) {
-        members.append((try self.name(), try self.value(depth: depth + 1)))
+        members.append((try self.name(notIn: &names), try self.value(depth: depth + 1)))
       }
       return .object(members)
     }
@@ -91,9 +93,13 @@ package struct JSONParser {
     return false
   }
 
-  private mutating func name() throws(JSONFault) -> [UInt8] {
+  private mutating func name(notIn names: inout Set<[UInt8]>) throws(JSONFault) -> [UInt8] {
+    let start: Int = self.position
     guard self.take("\"") else { throw self.fault("a name in double quotes belongs here") }
     let name = try self.string()
+    guard names.insert(name).inserted else {
+      throw self.fault(JSONFault.repetition(of: String(utf8: name.prefix(Self.shownNameByteCountMax))), at: start)
+    }
     self.skipSpace()
     guard self.take(":") else { throw self.fault("a colon belongs here") }
     return name

@@ -33,13 +33,9 @@ package struct JSONValue: Sendable {
 
   package var elements: [JSONValue]? { if case .array(let elements) = self.content { elements } else { nil } }
 
-  /// The members of an object. If a name is repeated, objects are merged. Otherwise, its last value counts.
   package var membersByName: [String: JSONValue]? {
     guard case .object(let members) = self.content else { return nil }
-    return Dictionary(members.map { (String(utf8: $0.key), $0.value) }) { first, last in
-      guard case .object(let earlier) = first.content, case .object(let later) = last.content else { return last }
-      return JSONValue(content: .object(earlier + later), source: last.source)
-    }
+    return Dictionary(members.map { (String(utf8: $0.key), $0.value) }) { _, last in last }
   }
 }
 

@@ -235,6 +235,12 @@ func TestProfileSavedOnWindows(t *testing.T) {
 	must(t, err)
 	_, err = profile.credential()
 	must(t, err)
+
+	repeated := `{"processes": [{"path": "/a"}, {"path": "/b", "addresses": [], "addresses": []}]}`
+	must(t, os.WriteFile(filepath.Join(folder, "profile.json"), []byte(repeated), 0o600))
+	if _, err = readProfile(folder); err == nil || !strings.Contains(err.Error(), `"addresses" is given twice`) {
+		t.Errorf("a repeated name gives %v", err)
+	}
 }
 
 // expire replaces the certificate in a profile by the same one with a time in the past.

@@ -73,6 +73,28 @@ func readSaved(folder, name string) ([]byte, error) {
 	return bytes.TrimPrefix(text, []byte("\ufeff")), err
 }
 
+// refuseRepeatedNames checks the next value of valid JSON. Unmarshal would use the last of two equal names.
+func refuseRepeatedNames(decoder *json.Decoder) error {
+	opening, err := decoder.Token()
+	if _, isNested := opening.(json.Delim); !isNested {
+		return err
+	}
+	for names := map[json.Token]bool{}; decoder.More(); {
+		if opening == json.Delim('{') {
+			name, _ := decoder.Token()
+			if names[name] {
+				return fmt.Errorf("%q is given twice: remove one", name)
+			}
+			names[name] = true
+		}
+		if err := refuseRepeatedNames(decoder); err != nil {
+			return err
+		}
+	}
+	_, err = decoder.Token()
+	return err
+}
+
 func readProfile(folder string) (*profile, error) {
 	root, err := readSaved(folder, "root.pem")
 	if err != nil {
@@ -95,7 +117,10 @@ func readProfile(folder string) (*profile, error) {
 		DNS       string    `json:"dns"`
 		Processes []Process `json:"processes"`
 	}
-	if err := json.Unmarshal(text, &description); err != nil {
+	if err = json.Unmarshal(text, &description); err == nil {
+		err = refuseRepeatedNames(json.NewDecoder(bytes.NewReader(text)))
+	}
+	if err != nil {
 		return nil, fmt.Errorf("profile.json: %w", err)
 	}
 	if description.Version > profileVersion {

@@ -103,6 +103,10 @@ struct MetricsTests {
     #expect(try await listen("9464") == ListenAddress(host: "127.0.0.1", port: 9464))
     #expect(try await listen("0.0.0.0:9464") == ListenAddress(host: "0.0.0.0", port: 9464))
     #expect(try await listen("[::1]:0") == ListenAddress(host: "::1", port: 0))
+    let file = "\(node.directory)/settings.json"
+    try #"{"metrics": {"listen": 9464}}"#.write(toFile: file, atomically: false, encoding: .utf8)
+    let configuration = try NodeConfiguration(flags: [:], environment: [:], file: file, directory: directory)
+    #expect(configuration.metricsListen == ListenAddress(host: "127.0.0.1", port: 9464))
     for text in ["x", "70000", "a:b", ":1", "1:", "::1:9"] {
       await #expect(throws: NodeError.self) { try await listen(text) }
     }

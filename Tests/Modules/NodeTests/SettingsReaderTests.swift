@@ -54,13 +54,19 @@ struct SettingsReaderTests {
     #expect(UnknownSetting.variable("cluster.heartbeatMilliseconds") == "BLOCKTREE_CLUSTER_HEARTBEAT_MILLISECONDS")
   }
 
-  @Test("A nested name overrides a dotted one, a repeated name its earlier values, and null is absent")
+  @Test("A setting that is given twice is refused, in any spelling")
+  func repeated() async {
+    for json in [#"{"log.level": "a", "log.level": null}"#, #"{"log": {"level": "a"}, "log.level": "b"}"#] {
+      await expectError(#""log.level" is given twice"#) { _ = try self.reader(json) }
+    }
+  }
+
+  @Test("Names can be nested or dotted, and null is absent")
   func names() throws {
     let cases: [String: String] = [
-      #"{"log.level": "a",}"#: "a", #"{"log.level": "a", "log.level": "b"}"#: "b",
-      #"{"log.level": "a", "log": {"level": "b"}}"#: "b", #"{"log": {"level": "a"}, "log.level": "b"}"#: "a",
-      #"{"log.level": "a", "log": {"level": null}}"#: "a", #"{"log": {"level": "a"}, "log": {}}"#: "a",
-      #"{"log.level": "a", "log.level": null}"#: "next", #"{"log": {"level": {"a": 1}, "Level": "a"}}"#: "next",
+      #"{"log.level": "a",}"#: "a", #"{"log": {"level": "a"}, "log.format": "b"}"#: "a",
+      #"{"log.level": "a", "log": {"level": null}}"#: "a",
+      #"{"log.level": null}"#: "next", #"{"log": {"level": {"a": 1}, "Level": "a"}}"#: "next",
     ]
     for (json, level) in cases {
       #expect(try self.reader(json, #"{"log.level": "next"}"#).text("log.level") == level, "\(json)")

@@ -47,6 +47,7 @@ struct ProfileDescription: Codable {
     }
     guard version <= Self.currentVersion else { throw ProfileError(file, .newerVersion(version)) }
     do {
+      try JSONFault.check(data)
       self = try decoder.decode(Self.self, from: data)
     } catch {
       throw ProfileError(file, .malformed(JSONFault.explain(error, in: data)))

@@ -164,11 +164,9 @@ package struct NodeConfiguration: Sendable {
   }
 
   private static func metricsAddress(_ reader: SettingsReader) throws(NodeError) -> ListenAddress? {
-    let name = "metrics.listen"
-    guard let text = try reader.text(name), !text.isEmpty else { return nil }
+    let (name, expected): (String, String) = ("metrics.listen", "\(NetworkAddress.form), or PORT")
+    guard let text = try reader.read(name, expected: expected, { $0.addressOrPort }), !text.isEmpty else { return nil }
     let address = text.contains(":") ? text : "127.0.0.1:\(text)"
-    do { return try ListenAddress(parsing: address) } catch {
-      throw .setting(name, expected: "\(NetworkAddress.form), or PORT")
-    }
+    do { return try ListenAddress(parsing: address) } catch { throw .setting(name, expected: expected) }
   }
 }

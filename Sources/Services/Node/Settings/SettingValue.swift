@@ -20,6 +20,11 @@ enum SettingValue {
     }
   }
 
+  /// A port alone can be a number.
+  var addressOrPort: String? {
+    if case .json(let value) = self, let port = value.integer { "\(port)" } else { self.text }
+  }
+
   var real: Double? {
     switch self {
     case .plain(let text): Double(text)

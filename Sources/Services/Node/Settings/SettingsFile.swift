@@ -26,8 +26,7 @@ struct SettingsFile {
       throw .malformed(path, why: error.description)
     }
     guard let members = root.membersByName else { throw .malformed(path, why: "it is not a JSON object of settings") }
-    // In this order, `{"log": {"level": …}}` overrides `{"log.level": …}`.
-    for (key, value) in members.sorted(by: { $0.key > $1.key }) {
+    for (key, value) in members {
       try self.add(value, as: key, isState: hasState && StoredNodeState.hasNoSettings(below: key))
     }
   }
@@ -46,7 +45,10 @@ struct SettingsFile {
         let field = value.elements == nil ? name : "\(name).\(index)"
         throw .malformed(self.path, why: "\"\(field)\" has an invalid value")
       }
-      self.values[name] = value
+      // As in `{"log": {"level": …}, "log.level": …}`.
+      guard self.values.updateValue(value, forKey: name) == nil else {
+        throw .malformed(self.path, why: JSONFault.repetition(of: name))
+      }
       if !isState { self.settingNames.append(name) }
     }
   }

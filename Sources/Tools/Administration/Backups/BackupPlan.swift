@@ -158,6 +158,7 @@ package enum BackupPlans {
   private static func decoded(_ text: String?, _ directory: String) throws -> [BackupPlan] {
     guard let text else { return [] }
     do {
+      try JSONFault.check(text.utf8)
       var plans = try JSONDecoder().decode(File.self, from: Data(text.utf8)).plans
       for index in plans.indices { plans[index].target = self.upgradedTarget(plans[index].target) }
       return plans

@@ -24,6 +24,7 @@ struct JSONFaultTests {
       ("{\"a\": \"b\n\"}", "line 1, column 9: a double quote at the end of the text belongs here"),
       ("{\"a\": \"\\d\"}", "line 1, column 9: a backslash is written as \\\\"),
       ("\u{feff}[\"\\ud800\"]", "line 1, column 9: a surrogate pair is incomplete"),
+      (#"{"a": {"b": 1}, "c": {"b": 1, "\u0062": 2}}"#, #"line 1, column 31: "b" is given twice; remove one"#),
       ("[1, 2] 3", "line 1, column 8: unexpected text after the end"),
       ("", "line 1, column 1: the text ends too soon: a value belongs here; text must be in double quotes"),
     ]
@@ -47,6 +48,7 @@ struct JSONFaultTests {
           text[index] = letters[Int.random(in: 0..<letters.count, using: &random)]
         }
       }
+      if JSONFault(in: text)?.problem.contains("given twice") == true { continue }
       // Decoders ignore fields that they do not know.
       let isRead = (try? JSONSerialization.jsonObject(with: Data(text))) != nil
       counts[isRead ? 1 : 0] += 1

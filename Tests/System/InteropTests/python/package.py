@@ -332,6 +332,8 @@ def tells_why_it_cannot_connect(scene):
         assert "expired on" in str(fails(blocktree.Error, "CREDENTIAL_EXPIRED", connect, scene, profile))
         (profile / "profile.json").write_text("{}")
         fails(blocktree.Error, "PROFILE", connect, scene, profile)
+        (profile / "profile.json").write_text('{"processes": [], "processes": []}')
+        assert '"processes" is given twice' in str(fails(blocktree.Error, "PROFILE", connect, scene, profile))
 
 
 @check

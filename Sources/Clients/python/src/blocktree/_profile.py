@@ -10,6 +10,7 @@ import hashlib
 import json
 import os
 import pathlib
+from typing import Any
 
 import grpc
 from cryptography import x509
@@ -73,6 +74,15 @@ def default_directory() -> pathlib.Path:
     return chosen if chosen.exists() or not usual.exists() else usual
 
 
+def _unique_members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    members: dict[str, Any] = {}
+    for name, value in pairs:
+        if name in members:
+            raise ValueError(f'"{name}" is given twice; remove one')
+        members[name] = value
+    return members
+
+
 class Profile:
     """A profile folder, as `btnode init`, `btrpc user add` and `btrpc setup` make it."""
 
@@ -80,7 +90,7 @@ class Profile:
         self.directory = pathlib.Path(directory) if directory is not None else default_directory()
         self.root = self._read("root.pem")
         try:
-            description = json.loads(self._read("profile.json"))
+            description = json.loads(self._read("profile.json"), object_pairs_hook=_unique_members)
             #: The addresses (HOST:PORT) of the first processes to connect to, by the paths of the processes.
             self.processes: dict[str, list[str]] = {
                 process["path"]: process["addresses"] for process in description["processes"]
