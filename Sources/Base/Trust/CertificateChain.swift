@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import SwiftASN1
-
 /// Unverified certificates in DER: the subject's own first, then its issuer's, and so on up to the one that the root
 /// issued. Only `ChainVerifier` turns a chain into a `VerifiedCredential`.
 ///
@@ -49,16 +47,10 @@ package struct CertificateChain: Hashable, Sendable {
   }
 
   /// `CERTIFICATE` blocks, the subject's own first, as TLS stacks load them.
-  package var pemRepresentation: String {
-    self.certificates.map { PEMDocument(type: "CERTIFICATE", derBytes: $0).pemString + "\n" }.joined()
-  }
+  package var pemRepresentation: String { self.certificates.map(PEMLabel.certificate.block).joined() }
 
-  package init(pemRepresentation: String) throws(TrustError) {
-    guard pemRepresentation.utf8.count <= 2 * Self.byteCountMax else { throw .tooLong }
-    guard let documents = try? PEMDocument.parseMultiple(pemString: PastedText.cleaned(pemRepresentation)),
-      documents.allSatisfy({ $0.discriminator == "CERTIFICATE" })
-    else { throw .malformed }
-    try self.init(documents.map(\.derBytes))
+  package init(pemRepresentation: String) throws(PEMFault) {
+    self = try PEMText(pemRepresentation).decodeAll(.certificate) { try CertificateChain($0) }
   }
 
   private static let label = "blocktree/chain"

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import SwiftASN1
-
 /// A request for a credential, which a principal sends to an authority: its public keys and its addresses, signed with
 /// its own key. It names no path, services or kind: the issuer decides these.
 ///
@@ -63,16 +61,10 @@ package struct CredentialRequest: Hashable, Sendable {
   }
 
   /// `-----BEGIN BLOCKTREE CREDENTIAL REQUEST-----`, for people to copy.
-  package var pemRepresentation: String {
-    PEMDocument(type: Self.pemType, derBytes: self.bytes).pemString + "\n"
-  }
+  package var pemRepresentation: String { PEMLabel.request.block(self.bytes) }
 
-  package init(pemRepresentation: String) throws(TrustError) {
-    guard pemRepresentation.utf8.count <= 2 * Self.byteCountMax else { throw .tooLong }
-    guard let document = try? PEMDocument(pemString: PastedText.cleaned(pemRepresentation)),
-      document.discriminator == Self.pemType
-    else { throw .malformed }
-    try self.init(bytes: document.derBytes)
+  package init(pemRepresentation: String) throws(PEMFault) {
+    self = try PEMText(pemRepresentation).decode(.request) { try CredentialRequest(bytes: $0) }
   }
 
   private static func signedBytes(
@@ -88,5 +80,4 @@ package struct CredentialRequest: Hashable, Sendable {
 
   private static let encodingLabel = "blocktree/credential-request"
   private static let signedLabel = "blocktree/credential-request/signed"
-  private static let pemType = "BLOCKTREE CREDENTIAL REQUEST"
 }

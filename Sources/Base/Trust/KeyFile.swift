@@ -13,7 +13,9 @@ package enum KeyFileError: Error, Hashable, Sendable {
   case foreignOwner
   /// The path is a directory, a pipe or similar.
   case notRegularFile
+  /// The file is too large, or is not text.
   case malformed
+  case invalidText(PEMFault)
   /// A file for the root key has neither keys nor a valid recovery code.
   case invalidCode(RecoveryCode.Fault)
   /// The user has entered no recovery code.
@@ -72,9 +74,8 @@ package enum KeyFile {
   }
 
   static func decode(_ bytes: [UInt8]) throws(KeyFileError) -> PrincipalKeys {
-    guard let text = SavedText.decoded(bytes), let keys = try? PrincipalKeys(pemRepresentation: text)
-    else { throw .malformed }
-    return keys
+    guard let text = SavedText.decoded(bytes) else { throw .malformed }
+    do { return try PrincipalKeys(pemRepresentation: text) } catch { throw .invalidText(error) }
   }
 }
 

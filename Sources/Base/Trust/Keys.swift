@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Crypto
-internal import SwiftASN1
 
 /// The private half of a principal's signing key: ECDSA with P-256, because every TLS stack supports it.
 package struct SigningKey: Sendable {
@@ -149,20 +148,14 @@ package struct PrincipalKeys: Sendable {
     self.agreement = agreement
   }
 
-  static let agreementDiscriminator = "BLOCKTREE AGREEMENT PRIVATE KEY"
-
   /// Two PEM blocks. The first is an ordinary `PRIVATE KEY`, so other TLS stacks can load the file.
   package var pemRepresentation: String {
-    let agreement = PEMDocument(type: Self.agreementDiscriminator, derBytes: self.agreement.derRepresentation)
-    return self.signing.pemRepresentation + "\n" + agreement.pemString + "\n"
+    self.signing.pemRepresentation + "\n" + PEMLabel.agreementKey.block(self.agreement.derRepresentation)
   }
 
-  package init(pemRepresentation: String) throws(TrustError) {
-    guard let documents = try? PEMDocument.parseMultiple(pemString: PastedText.cleaned(pemRepresentation)),
-      documents.count == 2,
-      documents[0].discriminator == "PRIVATE KEY", documents[1].discriminator == Self.agreementDiscriminator
-    else { throw .malformed }
-    self.signing = try SigningKey(derRepresentation: documents[0].derBytes)
-    self.agreement = try AgreementPrivateKey(derRepresentation: documents[1].derBytes)
+  package init(pemRepresentation: String) throws(PEMFault) {
+    let text: PEMText = try PEMText(pemRepresentation)
+    self.signing = try text.decode(.signingKey) { try SigningKey(derRepresentation: $0) }
+    self.agreement = try text.decode(.agreementKey) { try AgreementPrivateKey(derRepresentation: $0) }
   }
 }

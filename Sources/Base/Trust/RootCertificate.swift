@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import SwiftASN1
-
 /// A domain's root: the self-signed certificate of the root principal, and the domain that its key defines.
 ///
 /// Only the key matters. A root certificate that is issued again for the same key is the same root, and the domain does
@@ -22,13 +20,10 @@ package struct RootCertificate: Hashable, Sendable {
     self.domain = certificate.domainPath.domain
   }
 
-  package init(pemRepresentation: String) throws(TrustError) {
-    let chain = try CertificateChain(pemRepresentation: pemRepresentation)
-    guard chain.certificates.count == 1 else { throw .malformed }
-    try self.init(der: chain.certificates[0])
+  package init(pemRepresentation: String) throws(PEMFault) {
+    let der: [UInt8] = try PEMText(pemRepresentation).decode(.certificate) { $0 }
+    do { try self.init(der: der) } catch { throw error == .malformed ? .damaged(.certificate) : .refused(error) }
   }
 
-  package var pemRepresentation: String {
-    PEMDocument(type: "CERTIFICATE", derBytes: self.der).pemString + "\n"
-  }
+  package var pemRepresentation: String { PEMLabel.certificate.block(self.der) }
 }

@@ -70,7 +70,7 @@ package enum RootKeyFile {
   }
 
   private static func decode(_ bytes: [UInt8]) throws(KeyFileError) -> PrincipalKeys {
-    guard let text: String = SavedText.decoded(bytes), !text.contains("PRIVATE KEY") else {
+    guard let text: String = SavedText.decoded(bytes), (try? PEMText(text))?.anyLabel == nil else {
       return try KeyFile.decode(bytes)
     }
     let code: RecoveryCode

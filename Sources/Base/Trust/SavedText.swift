@@ -6,19 +6,20 @@ internal import FoundationEssentials
 package enum SavedText {
   private static let byteOrderMark: [UInt8] = [0xef, 0xbb, 0xbf]
   private static let lineFeed: UInt8 = UInt8(ascii: "\n")
+  private static let carriageReturn: UInt8 = UInt8(ascii: "\r")
   private static let wideEncodings: [(mark: [UInt8], encoding: String.Encoding)] = [
     ([0xff, 0xfe, 0, 0], .utf32), ([0, 0, 0xfe, 0xff], .utf32), ([0xff, 0xfe], .utf16), ([0xfe, 0xff], .utf16),
   ]
 
-  /// Undoes what editors on Windows add: CRLF, byte order marks, UTF-16 and UTF-32. All other bytes stay.
+  /// Undoes what some editors add: line ends of CRLF or CR, byte order marks, UTF-16 and UTF-32. All other bytes stay.
   package static func normalized(_ bytes: [UInt8]) -> [UInt8] {
     let lines: [ArraySlice<UInt8>] = (self.utf8(bytes) ?? bytes)
       .split(separator: self.lineFeed, omittingEmptySubsequences: false).map { line in
         // Files that were joined, such as a chain of certificates, have a mark before each part.
         line.dropFirst(line.starts(with: self.byteOrderMark) ? self.byteOrderMark.count : 0)
-          .dropLast(line.last == UInt8(ascii: "\r") ? 1 : 0)
+          .dropLast(line.last == self.carriageReturn ? 1 : 0)
       }
-    return Array(lines.joined(separator: [self.lineFeed]))
+    return lines.joined(separator: [self.lineFeed]).map { $0 == self.carriageReturn ? self.lineFeed : $0 }
   }
 
   /// The normalized text; nil if the bytes are not valid Unicode.

@@ -63,6 +63,8 @@ package enum NodeError: Error, Sendable {
   case noKey(TreePath)
   /// A backup could not be restored. The text says why.
   case restoreFailed(String)
+  /// The disk took too long for a write while a new store was filled.
+  case diskStalled
   /// The node got no new credential. The text says why.
   case renewalFailed(String)
   /// Another process runs with the same keys and store, at this address if it is known.
@@ -128,6 +130,7 @@ extension NodeError: CustomStringConvertible {
     case .store(let path, .damaged(let place)):
       "\(path) cannot be opened: damaged(\(place)); \(Self.damageAdvice(for: path))"
     case .store(let path, let error): "\(path) cannot be opened: \(error)"
+    case .diskStalled: "nothing was created, because the disk did not finish a write in time; check it, and try again"
     case .storeFailed(let why):
       "the store has failed, and the node stopped to avoid serving wrong data: \(why); check the disk, then start again"
     case .storeDamaged(let place):
@@ -174,6 +177,7 @@ extension NodeError: CustomStringConvertible {
     case .tooOpen(let mode): Self.tooOpen(path, mode: mode).description
     case .foreignOwner: Self.foreignOwner(path).description
     case .notRegularFile: "\(path) is not a file"
+    case .invalidText(let fault): Self.malformed(path, why: fault.sentence).description
     case .malformed, .invalidCode, .noCode, .codeAsArgument:
       "\(path) does not contain private keys; \(KeyFile.form)"
     case .system(_, let code): "\(path): \(String(cString: strerror(code)))"

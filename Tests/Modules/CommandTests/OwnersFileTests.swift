@@ -15,6 +15,7 @@ struct OwnersFileTests {
   @Test("Each line has a principal and a user")
   func lines() throws {
     #expect(try self.users("") == [:])
+    #expect(try self.users("# people\r/bob bob\r/eve eve\r") == ["/bob": 1_001, "/eve": 1_002])
     let text = "# people\n/people/bob bob\r\n\n  /people/Eve Smith \t eve \n/site 33"
     #expect(try self.users(text) == ["/people/bob": 1_001, "/people/Eve Smith": 1_002, "/site": 33])
   }

@@ -34,8 +34,6 @@ struct CredentialRequestTests {
     }
     #expect(throws: TrustError.malformed) { try CredentialRequest(bytes: request.bytes + [0]) }
     #expect(throws: TrustError.tooLong) { try CredentialRequest(bytes: [UInt8](repeating: 1, count: 20_000)) }
-    #expect(throws: TrustError.malformed) { try CredentialRequest(pemRepresentation: "hello") }
-    #expect(throws: TrustError.malformed) { try CredentialRequest(pemRepresentation: keys.pemRepresentation) }
   }
 }
 

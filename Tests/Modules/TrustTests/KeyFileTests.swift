@@ -90,16 +90,19 @@ struct KeyFileTests {
     #expect(throws: KeyFileError.notRegularFile) { try KeyFile.load(from: pipe) }
     let text = self.keys.pemRepresentation
     let half = String(text[..<(text.range(of: "-----BEGIN BLOCKTREE")?.lowerBound ?? text.endIndex)])
-    let wrong = [
-      "", half, text + text, String(repeating: "x", count: 20_000),
-      text.replacing("BEGIN PRIVATE", with: "BEGIN PUBLIC"),
+    let wrong: [(String, KeyFileError)] = [
+      ("", .invalidText(.missing(.signingKey, found: nil))),
+      (half, .invalidText(.missing(.agreementKey, found: .signingKey))),
+      (text + PrincipalKeys().pemRepresentation, .invalidText(.several(.signingKey))),
+      (String(repeating: "x", count: 20_000), .malformed),
+      (text.replacing("BEGIN PRIVATE", with: "BEGIN PUBLIC"), .invalidText(.lacksLine("BEGIN", .signingKey))),
     ]
-    for (index, content) in wrong.enumerated() {
+    for (index, (content, error)) in wrong.enumerated() {
       let file = self.directory.path + "/wrong\(index)"
       #expect(
         FileManager.default.createFile(
           atPath: file, contents: Data(content.utf8), attributes: [.posixPermissions: 0o600]))
-      #expect(throws: KeyFileError.malformed) { try KeyFile.load(from: file) }
+      #expect(throws: error) { try KeyFile.load(from: file) }
     }
   }
 }

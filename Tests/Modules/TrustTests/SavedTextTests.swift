@@ -18,6 +18,6 @@ struct SavedTextTests {
   }
 
   @Test(
-    "Spaces, inner characters and other encodings stay", arguments: [[], [0xe9, 10], Array(" a\r\u{feff} \n".utf8)])
+    "Spaces, inner characters and other encodings stay", arguments: [[], [0xe9, 10], Array(" a\u{feff} \n".utf8)])
   func unchanged(bytes: [UInt8]) { #expect(SavedText.normalized(bytes) == bytes) }
 }

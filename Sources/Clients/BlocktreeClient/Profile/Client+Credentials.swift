@@ -186,7 +186,9 @@ extension Client {
     do {
       parsed = try CredentialRequest(pemRepresentation: request)
     } catch {
-      throw BlocktreeError(error, "The credential request cannot be used")
+      throw BlocktreeError(
+        code: .failedPrecondition, reason: .profile, message: "The credential request cannot be used: \(error.sentence)"
+      )
     }
     do {
       let (kind, services): (VerifiedCredential.PrincipalKind, [Service]) =

@@ -47,7 +47,6 @@ public struct JoinPackage: Sendable {
 
   /// The largest size of a package in bytes.
   static let byteCountMax = 1 << 20
-  private static let label = "BLOCKTREE JOIN PACKAGE"
 
   /// The path of the credential.
   public var path: String { self.credential.claims.domainPath.path.description }
@@ -91,32 +90,17 @@ public struct JoinPackage: Sendable {
   }
 
   /// `-----BEGIN BLOCKTREE JOIN PACKAGE-----` and lines of base64, which can be sent through a pipe or by mail.
-  public var pemRepresentation: String {
-    let base64 = Array(Data(self.bytes).base64EncodedString().utf8)
-    var lines = ["-----BEGIN \(Self.label)-----"]
-    for start in stride(from: 0, to: base64.count, by: 64) {
-      lines.append(String(decoding: base64[start..<min(start + 64, base64.count)], as: UTF8.self))
-    }
-    lines.append("-----END \(Self.label)-----")
-    return lines.joined(separator: "\n") + "\n"
-  }
+  public var pemRepresentation: String { PEMLabel.joinPackage.block(self.bytes) }
 
   /// Reads the text form, and ignores other text around it. Does not verify anything.
   public init(pemRepresentation text: String) throws {
-    guard text.utf8.count <= 2 * Self.byteCountMax else {
-      throw BlocktreeError.invalid("The join package is too large.", field: "join_package")
+    do { try self.init(parsing: text) } catch {
+      throw BlocktreeError.invalid("The join package cannot be used: \(error.sentence)", field: "join_package")
     }
-    let lines = text.split(whereSeparator: \.isNewline).map { $0.trimmingPrefix(while: \.isWhitespace) }
-    let first = lines.firstIndex { $0.hasPrefix("-----BEGIN \(Self.label)-----") }
-    let last = lines.firstIndex { $0.hasPrefix("-----END \(Self.label)-----") }
-    guard let first, let last, first < last else {
-      throw BlocktreeError.invalid("There is no \"BEGIN \(Self.label)\" block.", field: "join_package")
-    }
-    let base64 = lines[(first + 1)..<last].joined().filter { !$0.isWhitespace }
-    guard let data = Data(base64Encoded: base64) else {
-      throw BlocktreeError.invalid("The join package is not base64.", field: "join_package")
-    }
-    try self.init(serializedBytes: Array(data))
+  }
+
+  package init(parsing text: String) throws(PEMFault) {
+    self = try PEMText(text).decode(.joinPackage) { try JoinPackage(serializedBytes: $0) }
   }
 
   /// The process that the credential is for, with the addresses in the credential; nil for a user, and for an invalid

@@ -286,6 +286,7 @@ extension ProfileError {
     case .tooOpen(let mode): self.init(path, .tooOpen(mode: mode))
     case .foreignOwner: self.init(path, .foreignOwner)
     case .notRegularFile: self.init(path, .wrongFileType)
+    case .invalidText(let fault): self.init(path, .malformed(fault.sentence))
     case .malformed, .invalidCode, .noCode, .codeAsArgument:
       self.init(path, .malformed("it holds no private keys; \(KeyFile.form)"))
     case .system(let call, let code): self.init(path, .system(call: call, code: code, text: "error \(code)"))

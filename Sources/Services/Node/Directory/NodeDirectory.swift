@@ -101,7 +101,7 @@ package struct NodeDirectory: Sendable {
   func root() throws(NodeError) -> RootCertificate {
     let text = try OwnerOnlyFiles.readText(self.rootCertificate)
     do { return try RootCertificate(pemRepresentation: text) } catch {
-      throw .malformed(self.rootCertificate, why: "it is not a root certificate")
+      throw .malformed(self.rootCertificate, why: error.sentence)
     }
   }
 

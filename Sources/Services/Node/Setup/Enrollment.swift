@@ -123,9 +123,7 @@ package struct Enrollment: Sendable {
   package func join(packageIn path: String) throws -> TreePath {
     let text = try OwnerOnlyFiles.readArgument(path)
     let package: JoinPackage
-    do { package = try JoinPackage(pemRepresentation: text) } catch {
-      throw NodeError.malformed(path, why: "it is not a join package")
-    }
+    do { package = try JoinPackage(parsing: text) } catch { throw NodeError.malformed(path, why: error.sentence) }
     return try self.join(package)
   }
 

@@ -19,14 +19,16 @@ package struct OwnersFile: Sendable {
     guard let text = try LocalFile.readWholeIfSmall(path, limit: Self.byteCountMax, followsLink: true) else {
       throw CommandFailure("\(path): a file of owners can have at most \(Self.byteCountMax >> 20) MiB")
     }
-    try self.init(parsing: SavedText.normalized(text), path) { getpwnam($0)?.pointee.pw_uid }
+    try self.init(parsing: text, path) { getpwnam($0)?.pointee.pw_uid }
   }
 
   /// - Parameters:
   ///   - name: the file's name, for errors.
   ///   - number: finds the number of a user by name.
   package init(parsing text: [UInt8], _ name: String, number: (String) -> UInt32?) throws(CommandFailure) {
-    for (index, line) in text.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false).enumerated() {
+    let lines: [ArraySlice<UInt8>] = SavedText.normalized(text).split(
+      separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+    for (index, line) in lines.enumerated() {
       // Split at the last space: a path may contain spaces, and a user name cannot.
       let words = line.split(whereSeparator: Self.isSpace)
       guard let first = words.first, let last = words.last, first.first != UInt8(ascii: "#") else { continue }
@@ -45,5 +47,5 @@ package struct OwnersFile: Sendable {
     }
   }
 
-  private static func isSpace(_ byte: UInt8) -> Bool { [0x20, 0x09, 0x0D].contains(byte) }
+  private static func isSpace(_ byte: UInt8) -> Bool { [0x20, 0x09].contains(byte) }
 }

@@ -128,7 +128,11 @@ struct ProfileJoin: AsyncParsableCommand {
   var directory: String
 
   func run() async throws {
-    let package = try JoinPackage(pemRepresentation: try await IssueOptions.read(self.joinPackageFile))
+    let text: String = try await IssueOptions.read(self.joinPackageFile)
+    let package: JoinPackage
+    do { package = try JoinPackage(parsing: text) } catch {
+      throw CommandFailure("\(self.joinPackageFile) cannot be read: \(error.sentence)")
+    }
     let directory = self.directory
     try await LocalFile.onThread { try Profile.join(package, in: directory) }
     try IssueOptions.report(package.path, profile: directory, json: self.options.json)
