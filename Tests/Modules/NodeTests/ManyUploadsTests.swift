@@ -88,7 +88,7 @@ struct ManyUploadsTests {
     }
   }
 
-  private static func connect(toSocket path: String) async throws -> NodeClientTransport {
+  static func connect(toSocket path: String) async throws -> NodeClientTransport {
     let bootstrap = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).channelOption(.autoRead, value: false)
     return try await bootstrap.connect(unixDomainSocketPath: path).flatMapThrowing { channel in
       let connection = try HTTP2Connection(isServer: false, limits: TransportLimits(), at: channel.eventLoop.now)

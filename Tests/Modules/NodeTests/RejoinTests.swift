@@ -46,6 +46,15 @@ struct RejoinTests {
     }
   }
 
+  @Test("A gateway is told that it has no data to copy")
+  func gateway() async throws {
+    try await EmbeddedCluster.with { (cluster: EmbeddedCluster) async throws in
+      let gateway = try await cluster.addGateway()
+      await cluster.stop(gateway)
+      await expectError("is a gateway") { _ = try await Rejoining.prepare(cluster.directory(gateway)) }
+    }
+  }
+
   /// The index that a stopped node has recorded for a member; 0 if it is unknown.
   private func acknowledgedIndex(of member: UInt64, in directory: NodeDirectory) -> UInt64 {
     guard let store = try? SectorStore.open(at: directory.path + "/generation-1", appliesLog: false) else { return 0 }

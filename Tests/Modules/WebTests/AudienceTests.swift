@@ -17,7 +17,7 @@ struct AudienceTests {
     ]
     let trash: [TrashError] = [
       .notInTrash(path), .hidden(path, directory: path), .removedWithDirectory(path, directory: path),
-      .onlyEarlierRemovals(path), .nameTaken(path), .parentMissing(path),
+      .onlyEarlierRemovals(path), .nothingRemoved(path, hasVersions: true), .nameTaken(path), .parentMissing(path),
       .interrupted(path, cause: BlocktreeError(code: .deadlineExceeded, message: "")),
     ]
     let refusals: [any Error] = reasons.map {

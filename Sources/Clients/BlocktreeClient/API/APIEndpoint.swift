@@ -85,8 +85,13 @@ package struct APIEndpoint: Sendable {
       }
       await call.end(Status(code: .ok, message: ""), [:])
     } catch {
-      let failure: BlocktreeError =
+      var failure: BlocktreeError =
         (try? BlocktreeError(thrown: error)) ?? BlocktreeError(code: .cancelled, message: "The call was cancelled.")
+      // Stock gRPC clients show only the text.
+      if self.calls[method]?.endpointRoute == "routed", failure.affectsOneFile || failure.code == .alreadyExists {
+        let files: [String] = RequestPaths.files(in: call.firstRequest.withLock { $0 } ?? [], of: method)
+        if !files.isEmpty { failure.message = "\(failure.message) (\(files.joined(separator: " to ")))" }
+      }
       let status: RPCError = Self.status(of: failure, mayBeDone: effects.mayBeDone(after: failure))
       await call.end(Status(code: .init(status.code), message: status.message), status.metadata)
     }
@@ -118,6 +123,7 @@ private final class ServedByteCall: @unchecked Sendable {
   private var turn: UploadTurn
   private let responses: RPCWriter<RPCResponsePart<[UInt8]>>.Closable
   private let hasAnswered: Atomic<Bool> = Atomic(false)
+  let firstRequest: Mutex<[UInt8]?> = Mutex(nil)
 
   init(_ stream: LocalCallServer.Stream, _ turn: UploadTurn) {
     (self.requests, self.responses, self.turn) = (stream.inbound.makeAsyncIterator(), stream.outbound, turn)
@@ -147,6 +153,7 @@ private final class ServedByteCall: @unchecked Sendable {
       try Task.checkCancellation()
       return nil
     }
+    self.firstRequest.withLock { $0 = $0 ?? message }
     return message
   }
 

@@ -30,6 +30,17 @@ enum RequestPaths {
     return nil
   }
 
+  /// The files that a routed call of the filesystem service names, for the text of its errors.
+  static func files(in request: [UInt8], of method: MethodDescriptor) -> [String] {
+    if method.service == Blocktree_V1_LockService.descriptor {
+      return [(try? Blocktree_V1_HoldLockRequest(request: request).path) ?? ""].filter { !$0.isEmpty }
+    }
+    guard method.service == Blocktree_V1_FilesystemService.descriptor, let type = Self.requestType(of: method),
+      let names = try? Self.decoded(type, request).namedPaths
+    else { return [] }
+    return names.prefix(["Rename", "MakeLink", "Copy"].contains(method.method) ? 2 : 1).filter { !$0.isEmpty }
+  }
+
   /// Whether a path is empty, or at or below the directory. The node reports what else is wrong with it.
   static func lies(_ path: String, in directory: TreePath) -> Bool {
     directory.isRoot || path.isEmpty || path.utf8.elementsEqual(directory.bytes)

@@ -12,6 +12,8 @@ package enum TrashError: Error {
   case removedWithDirectory(TreePath, directory: TreePath)
   /// The directory exists, and was restored or changed after the last removal in it.
   case onlyEarlierRemovals(TreePath)
+  /// The directory exists, and no file that could come back was removed from it, or none in the chosen time.
+  case nothingRemoved(TreePath, hasVersions: Bool)
   case nameTaken(TreePath)
   case parentMissing(TreePath)
   /// The item has left the trash since it was found.

@@ -193,7 +193,11 @@ package struct TrashRestorer: Sendable {
     guard let first = times.min(), let last = times.max() else {
       let errors: [BlocktreeError] = tree.listings.values.compactMap(\.error)
       guard let error = tree.listings[top]?.error ?? errors.first(where: { LookupFailure($0) == .unknown }) else {
-        guard since == nil, let file = tree.remaining(after: []).last else { throw TrashError.notInTrash(path) }
+        guard since == nil, let file = tree.remaining(after: []).last else {
+          let hasVersions: Bool = tree.listings.values.contains { $0.trash.contains(where: \.isVersion) }
+          throw since == nil && !hasVersions
+            ? TrashError.notInTrash(path) : TrashError.nothingRemoved(path, hasVersions: hasVersions)
+        }
         throw TrashError.nameTaken(file.originalPath)
       }
       if error.reason == .permissionDenied { throw TrashError.hidden(path, directory: path) }

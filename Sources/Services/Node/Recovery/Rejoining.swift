@@ -13,6 +13,9 @@ package enum Rejoining {
     _ directory: NodeDirectory, isForced: Bool = false, warn: (String) -> Void = { _ in }
   ) async throws -> String? {
     let identity: NodeDirectory.Identity = try directory.identity(at: WallClock.date())
+    guard identity.file.services.contains(.sector) else {
+      throw NodeError.restoreFailed("\(identity.credential.path) is a gateway, and has no data to copy; just start it")
+    }
     let lock: CInt = try OwnerOnlyFiles.lock(directory: directory.path)
     defer { OwnerOnlyFiles.unlock(lock) }
     let node: StoppedMember = try StoppedMember(identity, in: directory)

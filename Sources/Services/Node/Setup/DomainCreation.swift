@@ -218,9 +218,18 @@ package struct DomainCreation: Sendable {
         signer: RecordSigner(key: node.keys.signing, chainDigest: identity.chainDigest, cache: signatures))
     } catch {
       store.stopWithoutCheckpoint()
-      if case .diskFull? = error as? SectorError { throw NodeError.store(place, .noSpace) }
-      throw error
+      throw Self.explained(error, ofStoreAt: place)
     }
     do { try await store.close() } catch { throw NodeError.store(place, error) }
+  }
+
+  static func explained(_ error: any Error, ofStoreAt place: String) -> any Error {
+    switch error as? SectorError {
+    case .diskFull?, .noSpace?: NodeError.store(place, .noSpace)
+    // The only member of a cluster steps down only if its disk stalls.
+    case .leadershipLost?, .notLeader?: NodeError.diskStalled
+    case .notServing?: NodeError.storeFailed("a write has failed")
+    default: error
+    }
   }
 }

@@ -106,6 +106,12 @@ package enum TrashText {
       Explanation(
         "\(path): nothing was restored, as the directory was restored or changed after the last removal",
         remedy: "see 'btrpc trash list', and choose a time with 'btrpc trash restore --since'")
+    case .nothingRemoved(let path, hasVersions: true):
+      Explanation(
+        "\(path): no deleted file was found, only previous versions of files",
+        remedy: "see 'btrpc trash list', and restore each with 'btrpc versions FILE --restore ID'")
+    case .nothingRemoved(let path, hasVersions: false):
+      Explanation("\(path): no file with a free name was deleted in that time", remedy: "see 'btrpc trash list'")
     case .nameTaken(let path):
       Explanation(
         "\(path): nothing was restored, as the name is taken",

@@ -29,7 +29,7 @@ enum LoginText {
     case TrashError.parentMissing(let path): "\(path): its parent directory does not exist; restore that first"
     case TrashError.hidden: self.fact(of: error, remedy: "ask the folder's owner")
     case TrashError.removedWithDirectory: self.fact(of: error, remedy: "restore that folder")
-    case TrashError.notInTrash, TrashError.unknownID, TrashError.onlyEarlierRemovals:
+    case TrashError.notInTrash, TrashError.unknownID, TrashError.onlyEarlierRemovals, TrashError.nothingRemoved:
       self.fact(of: error, remedy: "open the trash, and choose an item there")
     case TrashError.interrupted(let path, let cause):
       "\(path): only a part was restored: \(self.text(for: cause)); restore it again for the rest"

@@ -88,6 +88,9 @@ struct QuotaSet: ClientCommand {
     // With a typing error, the real user would have no limit.
     if self.owner, self.size.byteCount != nil { try await self.requireCredential(client) }
     let path = self.target.text
+    if !self.owner, (try? await client.stat(path))?.type == .credential {
+      throw CommandFailure("\(path): nothing was changed: this is not a directory; for a user's quota, add --owner")
+    }
     do {
       if self.owner {
         let cluster = try await self.scope.cluster(client)

@@ -99,9 +99,10 @@ struct TrashList: ClientCommand {
   }
 
   private static func row(_ file: TrashedFile, foundAt argument: RemotePath) -> [String] {
-    [
-      Format.time(file.item.removed), Format.time(file.item.keptUntil),
-      file.entry.info.map { Format.size($0.size) } ?? "?", file.id,
+    // A directory's own size says nothing about its contents.
+    let size: String = file.entry.type == .directory ? "-" : file.entry.info.map { Format.size($0.size) } ?? "?"
+    return [
+      Format.time(file.item.removed), Format.time(file.item.keptUntil), size, file.id,
       Terminal.escaped(argument.inSameForm(file.originalPath).text) + (file.entry.type == .directory ? "/" : ""),
     ]
   }

@@ -29,7 +29,7 @@ struct Rpc: ClientCommand {
 
   @OptionGroup var call: RpcOptions
 
-  @Flag(help: "List all calls.")
+  @Flag(help: "List all calls, or those of the named service.")
   var list = false
 
   @Argument(
@@ -48,9 +48,7 @@ struct Rpc: ClientCommand {
   private static var ownMethods: [String] { SchemaCall.all.map(\.descriptor.fullyQualifiedMethod) }
 
   func validate() throws {
-    let taskCount: Int = [self.list, self.method != nil, self.call.describe != nil].count { $0 }
-    // For Blocktree's own calls, --list has always ignored the name of a call.
-    guard taskCount == 1 || self.list && self.call.service == nil else {
+    guard (self.list || self.method != nil) != (self.call.describe != nil) else {
       throw ValidationError("Name a call, or use either --list or --describe.")
     }
     guard self.request == nil || self.data == nil else {
@@ -130,15 +128,20 @@ struct Rpc: ClientCommand {
   }
 
   private func run(at server: some ByteCallee, _ schema: ServerSchema) async throws {
-    guard let typed = self.method else { return try await self.show(schema) }
+    guard let typed = self.method, !self.list else { return try await self.show(schema) }
     let method: DescriptorPool.Method = try await schema.method(SchemaName(typed))
     try await JSONCall(method, request: LocalNameEncoding.decodeArgument(self.requestText), schema: schema)
       .run(at: server, options: self.call, timeout: self.timeout)
   }
 
   private func show(_ schema: ServerSchema) async throws {
-    if !self.list, let name = self.call.describe { return try await self.describe(name, schema) }
-    let methods: [Method] = try await schema.allMethods().map(Method.init)
+    if let name = self.call.describe { return try await self.describe(name, schema) }
+    var listed: [DescriptorPool.Method] = try await schema.allMethods()
+    if let typed = self.method {
+      let name: String = try SchemaName(typed).resolve(among: [listed.map(\.service), listed.map(\.fullName)])
+      listed = try await schema.methods(named: name)
+    }
+    let methods: [Method] = listed.map(Method.init)
     if self.options.json { return try JSONOutput.print(methods) }
     for method in methods { try CommandOutput.printLine(method.signature) }
   }

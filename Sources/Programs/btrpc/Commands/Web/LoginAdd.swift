@@ -49,6 +49,7 @@ struct LoginAdd: AsyncParsableCommand {
   private struct Plan {
     let person: String
     let credentialPath: String
+    let isNew: Bool
     let setup: PersonSetup?
     let replaces: Bool
   }
@@ -66,8 +67,11 @@ struct LoginAdd: AsyncParsableCommand {
       for person in self.people { plans.append(try await self.plan(for: person, client, store)) }
       try store.prepare()
       try store.requireDomain(client.domain)
-      let present: [String] = try store.ids().compactMap { try? store.login($0).credentialPath }
-      guard Set(present + plans.map(\.credentialPath)).count <= LoginStore.countMax else {
+      let present: [WebLogin] = try store.ids().compactMap { try? store.login($0) }
+      for plan in plans where plan.isNew {
+        try Self.requireDistinct(plan.person, from: present.map(\.person) + plans.map(\.person))
+      }
+      guard Set(present.map(\.credentialPath) + plans.map(\.credentialPath)).count <= LoginStore.countMax else {
         throw CommandFailure("a server can have at most \(LoginStore.countMax) logins; remove some first")
       }
       var report = LoginReport()
@@ -110,8 +114,14 @@ struct LoginAdd: AsyncParsableCommand {
     let replaces: Bool = self.replace || creates && resumes
     if !isNew { try await self.requireFreeName(of: path, replaces: replaces, devices) }
     return Plan(
-      person: person, credentialPath: credentialPath,
+      person: person, credentialPath: credentialPath, isNew: isNew,
       setup: creates ? try await PersonSetup(person, isNew: isNew, resumes: resumes, client) : nil, replaces: replaces)
+  }
+
+  /// Names to log in with ignore case, so a new path that differs only in case is a typing error.
+  private static func requireDistinct(_ new: String, from users: [String]) throws {
+    guard let similar = users.first(where: { $0 != new && $0.lowercased() == new.lowercased() }) else { return }
+    throw CommandFailure("\(new): this differs from \(similar) only in case; use that path, or choose another name")
   }
 
   /// False without a terminal.
