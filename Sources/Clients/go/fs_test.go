@@ -122,6 +122,32 @@ func TestFSStaysInItsDirectory(t *testing.T) {
 	}
 }
 
+func TestFSAcrossClusters(t *testing.T) {
+	domain := newDomain(t, 1)
+	client, ctx := domain.client(), limited(t)
+	must(t, client.MkdirAll(ctx, "/top/site/older"))
+	must(t, client.WriteFile(ctx, "/top/site/older/file", []byte("older")))
+	domain.add("/top/site/nas1")
+	eventually(t, "the site has a cluster of its own", func() bool {
+		info, err := client.Stat(ctx, "/top/site")
+		return err == nil && info.Sys().(*blocktreev1.FileInfo).ServedByGeneration != 0
+	})
+	must(t, client.MkdirAll(ctx, "/top/site/newer"))
+	must(t, client.WriteFile(ctx, "/top/site/newer/file", []byte("newer")))
+	// The second client does not know the site yet.
+	for _, reader := range []*Client{client, domain.client()} {
+		tree := reader.FS(ctx, "/top")
+		if found, err := fs.Glob(tree, "site/*er/*"); err != nil || len(found) != 2 {
+			t.Errorf("a search gives %v, %v", found, err)
+		}
+		for _, name := range []string{"older", "newer"} {
+			if data, err := fs.ReadFile(tree, "site/"+name+"/file"); err != nil || string(data) != name {
+				t.Errorf("%s gives %q, %v", name, data, err)
+			}
+		}
+	}
+}
+
 // A damagedProcess lists "/" without descriptions, and can read nothing else.
 type damagedProcess struct{ scriptedProcess }
 
