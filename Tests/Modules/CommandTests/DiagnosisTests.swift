@@ -111,7 +111,13 @@ struct DiagnosisTests {
     self.expect(Self.diagnosis(members), [])
     self.expect(
       Self.diagnosis(members) { $0.isolatedKeylessSites = ["/vault"] },
-      [(.info, "no member of the key-isolated site /vault has keys, so its trash never expires")])
+      [
+        (
+          .info,
+          "no member of the key-isolated site /vault has keys, so its trash never expires, and removed users can keep "
+            + "its key"
+        )
+      ])
   }
 
   @Test("A storage-only node that has kept its directory's key is a problem")

@@ -23,8 +23,10 @@ extension Diagnosis {
   /// Only a remark, because the owner may want a site that none of its own nodes can read.
   static func isolatedKeylessSite(_ directory: String) -> Finding {
     Finding(
-      .info, [directory], "no member of the key-isolated site \(directory) has keys, so its trash never expires",
-      "add a node that is not storage-only, or empty the trash yourself",
+      .info, [directory],
+      "no member of the key-isolated site \(directory) has keys, so its trash never expires, and removed users can "
+        + "keep its key",
+      "copy its files to a new directory, or empty the trash yourself",
       "btrpc trash empty \(ShellWord.quoted(directory))")
   }
 
