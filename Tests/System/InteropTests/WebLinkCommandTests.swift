@@ -73,6 +73,45 @@ struct WebLinkCommandTests {
     _ = try await process.stop()
   }
 
+  @Test("each download has one whole version of a file that is being replaced, and a long PROPFIND is complete")
+  func replaced() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let process = try await node.start()
+    try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
+      #"""
+      export BLOCKTREE_LOGINS=$PWD/logins
+      btrpc user add /ann --create-profile ann
+      mkdir many; (cd many; touch $(seq 200))
+      btrpc mkdir -p /team/d; btrpc share add /team /ann; btrpc put -r many /team
+      head -c 2000 /dev/zero | tr '\0' a > a; head -c 300000 /dev/zero | tr '\0' b > b
+      btrpc put a /team/d/f
+      password=$(btrpc --json login add /ann | sed -nE 's/.*"password" *: *"([^"]*)".*/\1/p')
+      btrpc --json web --listen 127.0.0.1:0 >served 2>web.log &
+      server=$!
+      until test -s served; do kill -0 $server; sleep 0.05; done
+      link=$(btrpc --profile ann share link /team/d)
+      dav=${link%/s/*}/dav/team
+      get() { curl --silent --show-error --fail --insecure --noproxy '*' --user "ann:$password" "$@"; }
+
+      (until test -e done; do get --upload-file '{b,a,b,a,b,a,b,a}' $dav/d/f; done) &
+      saver=$!
+      mkdir whole ends tar
+      get --output 'whole/dav#1' "$dav/d/f?[1-40]" --output 'whole/link#1' "$link/f?[1-40]"
+      get --range -1500 --output 'ends/#1' "$dav/d/f?[1-40]"
+      get --output 'tar/#1' "$link?archive&[1-20]"
+      touch done; wait $saver
+      for file in tar/*; do tar -xOf $file d/f > whole/${file#tar/}; done
+      for file in whole/*; do cmp --silent $file a || cmp $file b; done
+      for file in ends/*; do cmp --silent $file <(tail -c 1500 a) || cmp $file <(tail -c 1500 b); done
+
+      names="<propfind xmlns='DAV:'><prop><a xmlns='$(head -c 16000 b)'/></prop></propfind>"
+      get --request PROPFIND --header 'Depth: 1' --data "$names" $dav/many/ | grep -o 'many/[0-9]*<' | sort > listed
+      (echo 'many/<'; seq --format 'many/%g<' 200) | sort | diff listed -
+      kill $server
+      """#)
+    _ = try await process.stop()
+  }
+
   @Test("a link stops at each nested share, and WebDAV does not replace a share")
   func nestedShares() async throws {
     let node = try await NodeUnderTest.initialized()

@@ -138,14 +138,10 @@ struct Archive<Encoder: ArchiveEncoder> {
 
   /// Sends a file without its end. The caller adds that: here, it would copy the encoder's list of all entries.
   private func stream(_ member: Member) async throws -> (Encoder, ArchiveEntry) {
-    let linkedID: FileID? = try await self.source.findInLink?(member.path).knownFile?.file
     let (writer, before): (ResponseWriter, Encoder) = (self.writer, self.encoder)
-    return try await self.source.client.read(member.path.text) { file in
+    return try await self.source.read(member.path) { file in
       var encoder: Encoder = before
       let info: FileInfo = file.info
-      guard linkedID == nil || linkedID == info.id else {
-        throw BlocktreeError(code: .aborted, message: "The file was replaced.")
-      }
       let entry: ArchiveEntry = Self.entry(member, info, .file(byteCount: info.size))
       try await writer.write(encoder.begin(entry))
       var byteCount: UInt64 = 0

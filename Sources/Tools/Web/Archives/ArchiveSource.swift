@@ -10,10 +10,27 @@ struct ArchiveSource: Sendable {
   var findInLink: (@Sendable (WebPath) async throws -> PathAndFileID)?
 
   func stat(_ path: WebPath) async throws -> FileInfo {
-    guard let linked = try await self.findInLink?(path) else {
-      return try await self.client.stat(path.text, followsLink: false)
+    try await self.withLinkedFile(at: path) { linked in
+      guard let linked else { return try await self.client.stat(path.text, followsLink: false) }
+      return try await self.client.at(linked).stat(path.text, followsLink: false)
     }
-    return try await self.client.at(linked).stat(path.text, followsLink: false)
+  }
+
+  /// - Parameter body: must not throw a `BlocktreeError`, because the read may then begin again.
+  func read<Value: Sendable>(
+    _ path: WebPath, _ body: @Sendable @escaping (FileReader) async throws -> Value
+  ) async throws -> Value {
+    try await self.withLinkedFile(at: path) {
+      try await FileSource(client: self.client, path: path.text, linkedID: $0?.knownFile?.file).read(body)
+    }
+  }
+
+  /// - Parameter body: gets nil if the reader is not the visitor of a link.
+  private func withLinkedFile<Value>(at path: WebPath, _ body: (PathAndFileID?) async throws -> Value) async throws
+    -> Value
+  {
+    guard let find = self.findInLink else { return try await body(nil) }
+    return try await FileSource.followingReplacements(of: find(path), find: { try await find(path) }, body)
   }
 
   func list(_ path: WebPath, includesInfo: Bool) async throws -> DirectoryPage {

@@ -6,19 +6,16 @@ internal import HummingbirdCore
 
 /// The response to GET: the whole file, a range, or the status that it has not changed.
 struct FileResponse: Sendable {
-  private let client: Client
-  private let path: String
-  private let info: FileInfo
+  private let source: FileSource
+  /// An earlier description, which tells what to read. The response describes the version that it then gets.
+  private let expected: FileInfo
 
-  init(_ client: Client, _ path: String, _ info: FileInfo) {
-    (self.client, self.path, self.info) = (client, path, info)
-  }
+  init(_ source: FileSource, _ expected: FileInfo) { (self.source, self.expected) = (source, expected) }
 
   /// The response for a browser, which runs no code from the file.
   func download(_ path: WebPath, _ request: RequestHead, _ slot: TransferLimiter.Slot) async throws -> Response {
     if let size = request.pictureSize {
-      let file: FileBody = FileBody(client: self.client, path: self.path, info: self.info)
-      return try await ThumbnailResponse(file: file, size: size).response(request, slot)
+      return try await ThumbnailResponse(source: self.source, size: size).response(request, slot)
     }
     let name: String = path.name ?? ""
     let media: (kind: MediaFile.Kind, type: String)? = MediaType.forBrowsers(name)
@@ -37,28 +34,48 @@ struct FileResponse: Sendable {
   /// - Throws: an error if the file cannot be read. It is thrown before the response begins, so that the client
   ///   receives an error status.
   func response(_ request: RequestHead, _ slot: TransferLimiter.Slot) async throws -> Response {
-    _ = try await self.client.readBytes(self.path, count: 1)
-    let tag = self.info.entityTag
-    var headers: HTTPFields = [
-      .eTag: tag, .acceptRanges: "bytes", .lastModified: HTTPDate.text(self.info.modified), .cacheControl: "no-cache",
-    ]
-    guard ReadCondition.ifMatchHolds(request, tag: tag, modified: self.info.modified) else {
-      return Response(status: .preconditionFailed, headers: headers)
+    var read: StartedRead
+    if request.method != "HEAD", let range = Self.plan(request, self.expected).range {
+      // The file may have grown.
+      let count: UInt64? = range.upperBound < self.expected.size ? range.upperBound - range.lowerBound : nil
+      read = try await StartedRead(self.source, from: range.lowerBound, count: count)
+    } else {
+      read = try await StartedRead(self.source, count: 1)
     }
-    if ReadCondition.clientHasVersion(request, tag: tag, modified: self.info.modified) {
-      return Response(status: .notModified, headers: headers)
+    if request.method != "HEAD", let range = Self.plan(request, read.info).range, !read.covers(range) {
+      // Another version needs other bytes. A read of the whole file has those of any version.
+      read = try await StartedRead(self.source)
+    }
+    let plan: Plan = Self.plan(request, read.info)
+    guard let range = plan.range else { return Response(status: plan.status, headers: plan.headers) }
+    return Response(status: plan.status, headers: plan.headers, body: read.body(range, slot))
+  }
+
+  /// `range` is nil for a response without content.
+  private typealias Plan = (status: HTTPResponse.Status, headers: HTTPFields, range: Range<UInt64>?)
+
+  /// The response for one version of the file.
+  private static func plan(_ request: RequestHead, _ info: FileInfo) -> Plan {
+    let tag: String = info.entityTag
+    var headers: HTTPFields = [
+      .eTag: tag, .acceptRanges: "bytes", .lastModified: HTTPDate.text(info.modified), .cacheControl: "no-cache",
+    ]
+    guard ReadCondition.ifMatchHolds(request, tag: tag, modified: info.modified) else {
+      return (.preconditionFailed, headers, nil)
+    }
+    if ReadCondition.clientHasVersion(request, tag: tag, modified: info.modified) {
+      return (.notModified, headers, nil)
     }
     // Send a part only if the client has the rest of the same version.
-    let takesPart = request.method == "GET" && request.headers["if-range"].map { $0 == tag } ?? true
-    let body = FileBody(client: self.client, path: self.path, info: self.info)
-    switch ByteRange.choose(takesPart ? request.headers["range"] : nil, of: self.info.size) {
-    case .all: return Response(status: .ok, headers: headers, body: body.response(0..<self.info.size, slot))
+    let takesPart: Bool = request.method == "GET" && request.headers["if-range"].map { $0 == tag } ?? true
+    switch ByteRange.choose(takesPart ? request.headers["range"] : nil, of: info.size) {
+    case .all: return (.ok, headers, 0..<info.size)
     case .part(let range):
-      headers[.contentRange] = "bytes \(range.lowerBound)-\(range.upperBound - 1)/\(self.info.size)"
-      return Response(status: .partialContent, headers: headers, body: body.response(range, slot))
+      headers[.contentRange] = "bytes \(range.lowerBound)-\(range.upperBound - 1)/\(info.size)"
+      return (.partialContent, headers, range)
     case .unsatisfiable:
-      headers[.contentRange] = "bytes */\(self.info.size)"
-      return Response(status: .rangeNotSatisfiable, headers: headers)
+      headers[.contentRange] = "bytes */\(info.size)"
+      return (.rangeNotSatisfiable, headers, nil)
     }
   }
 }

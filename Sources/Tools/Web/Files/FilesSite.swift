@@ -80,7 +80,8 @@ struct FilesSite: Sendable {
       guard info.hasContent else {
         throw BlocktreeError(code: .failedPrecondition, reason: .wrongType, message: "This is not a file.")
       }
-      return try await FileResponse(self.site.client, path.text, info).download(path, request, slot)
+      return try await FileResponse(FileSource(client: self.site.client, path: path.text), info)
+        .download(path, request, slot)
     } catch {
       return self.site.errorPage(error, about: path.text, request)
     }

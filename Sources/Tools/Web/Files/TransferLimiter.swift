@@ -69,39 +69,6 @@ final class ResponseWriter: @unchecked Sendable {
   }
 }
 
-/// The body of a response with a file or a part of it.
-struct FileBody: Sendable {
-  /// The file is no longer the version that the response's headers describe.
-  struct FileVersionChanged: Error {}
-
-  let client: Client
-  let path: String
-  /// The version that the response's headers describe.
-  let info: FileInfo
-
-  /// Sends bytes of the announced version only. If this version no longer exists, the response breaks off, so that the
-  /// client notices the missing rest.
-  func response(_ range: Range<UInt64>, _ slot: TransferLimiter.Slot) -> ResponseBody {
-    // Clamp the size: it comes from a process and may have any value.
-    ResponseBody(contentLength: Int(clamping: range.upperBound - range.lowerBound)) { [self] writer in
-      defer { withExtendedLifetime(slot) {} }
-      if !range.isEmpty {
-        try await self.copy(range, to: ResponseWriter(writer))
-      }
-      try await writer.finish(nil)
-    }
-  }
-
-  private func copy(_ range: Range<UInt64>, to responseWriter: ResponseWriter) async throws {
-    let info = self.info
-    try await self.client.read(self.path, from: range.lowerBound, count: range.upperBound - range.lowerBound) { file in
-      guard file.info.hasSameBytes(as: info) else { throw FileVersionChanged() }
-      for try await bytes in file { try await responseWriter.write(bytes) }
-    }
-    try await responseWriter.flush()
-  }
-}
-
 extension FileInfo {
   /// Whether the file can be read as bytes. Credentials can.
   var hasContent: Bool { self.type == .file || self.type == .credential }

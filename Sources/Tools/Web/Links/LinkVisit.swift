@@ -37,15 +37,17 @@ struct LinkVisit: Sendable {
       inner = WebPath(names: stored.names.suffix(inner.names.count))
       file = try await self.find(inner)
     }
-    let path = WebPath(names: topPath.names + inner.names)
-    var info: FileInfo
-    do {
-      info = try await self.client.at(file).stat(path.text, followsLink: false)
-    } catch let error as BlocktreeError where error.reason == .notFound {
-      // The file was replaced after the domain had found it.
-      file = try await self.find(inner)
-      info = try await self.client.at(file).stat(path.text, followsLink: false)
+    return try await FileSource.followingReplacements(of: file, find: { try await self.find(inner) }) {
+      try await self.response(for: $0, at: inner, in: topPath, selection: selection, request, slot)
     }
+  }
+
+  private func response(
+    for file: PathAndFileID, at inner: WebPath, in topPath: WebPath, selection: Selection?, _ request: RequestHead,
+    _ slot: TransferLimiter.Slot
+  ) async throws -> Response {
+    let path = WebPath(names: topPath.names + inner.names)
+    let info: FileInfo = try await self.client.at(file).stat(path.text, followsLink: false)
     let page = LinkVisitorPage(token: self.token, link: self.top.link, topName: topPath.name ?? "Files", inner: inner)
     if info.type == .file {
       // A browser gets a page for a link to a file. Otherwise it would go on showing the password form, or nothing.
@@ -54,8 +56,8 @@ struct LinkVisit: Sendable {
       {
         return page.file(info)
       }
-      return self.endingWithLink(
-        try await FileResponse(self.client, path.text, info).download(path, request, slot), inner)
+      let source: FileSource = FileSource(client: self.client, path: path.text, linkedID: info.id)
+      return self.endingWithLink(try await FileResponse(source, info).download(path, request, slot), inner)
     }
     // The slot of a thumbnail does not cover an archive or a listing.
     if request.isForThumbnail { return LinkVisitorPage.notFound }

@@ -7,7 +7,7 @@ internal import NIOCore
 
 /// The response to `?thumbnail` and `?preview`.
 struct ThumbnailResponse: Sendable {
-  let file: FileBody
+  let source: FileSource
   let size: PictureScaler.Size
 
   /// Concurrent thumbnails of one reader. Through a proxy with HTTP/2, a browser requests up to this many at once.
@@ -15,18 +15,22 @@ struct ThumbnailResponse: Sendable {
 
   /// - Throws: the domain's error if the client may not read the file, even if the picture is cached.
   func response(_ request: RequestHead, _ slot: TransferLimiter.Slot) async throws -> Response {
-    let info: FileInfo = self.file.info
-    let readable: FileInfo = try await self.file.client.readBytes(self.file.path, count: 1).info
-    guard readable.isSameVersion(as: info) else { return Self.retryResponse }
+    let info: FileInfo = try await self.source.readableInfo()
     guard let thumbnails = Thumbnails.shared else { return self.substitute("This server makes no thumbnails.") }
     var headers: HTTPFields = [.eTag: info.entityTag, .cacheControl: "private, no-cache"]
     if ReadCondition.clientHasVersion(request, tag: info.entityTag, modified: info.modified) {
       return Response(status: .notModified, headers: headers)
     }
-    switch try? await thumbnails.picture(of: self.file, self.size, source: request.source) {
-    case nil: return Self.retryResponse
+    let picture: Thumbnails.Picture
+    do {
+      picture = try await thumbnails.picture(of: self.source, info, self.size, reader: request.source)
+    } catch  where !(error is BlocktreeError) {
+      return .plain(.serviceUnavailable, "The picture cannot be shown now; try again in a moment.")
+    }
+    switch picture.outcome {
     case .failure(let refusal): return self.substitute(refusal.rawValue)
     case .success(let bytes):
+      headers[.eTag] = picture.original.entityTag
       headers[.contentType] = "image/jpeg"
       let body: ResponseBody = ResponseBody(contentLength: bytes.count) { writer in
         defer { withExtendedLifetime(slot) {} }
@@ -37,13 +41,9 @@ struct ThumbnailResponse: Sendable {
     }
   }
 
-  private static var retryResponse: Response {
-    .plain(.serviceUnavailable, "The picture cannot be shown now; try again in a moment.")
-  }
-
   /// The original takes the place of a preview, if browsers can show it.
   private func substitute(_ reason: String) -> Response {
-    let showsOriginal: Bool = self.size == .preview && MediaType.pictureType(self.file.path) != nil
+    let showsOriginal: Bool = self.size == .preview && MediaType.pictureType(self.source.path) != nil
     return showsOriginal ? .redirect(to: "?open") : .plain(.unsupportedMediaType, reason)
   }
 }

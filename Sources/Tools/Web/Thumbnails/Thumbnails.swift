@@ -7,12 +7,17 @@ internal import Trees
 /// Makes and caches the thumbnails and previews of a domain's pictures.
 package final class Thumbnails: Sendable {
   typealias Outcome = Result<[UInt8], PictureScaler.Refusal>
+  typealias Picture = (original: FileInfo, outcome: Outcome)
 
   private struct Key: Hashable, Sendable {
     /// Keeps a cluster from getting another cluster's thumbnail by stating its token.
     let path: [UInt8]
     let id: FileID
     let content: String
+
+    init(_ file: FileSource, _ info: FileInfo) {
+      (self.path, self.id, self.content) = (Array(file.path.utf8), info.id, info.contentToken ?? info.entityTag)
+    }
   }
 
   private static let fileByteCountMax: UInt64 = 48 << 20
@@ -47,40 +52,46 @@ package final class Thumbnails: Sendable {
     }
   }
 
+  /// The picture of a version, or of a newer one that has replaced it.
+  ///
   /// The caller must have checked that the client may read this version now, and must hold a limiter's slot.
   ///
-  /// - Parameter source: the reader's address, which tells the visitors of one person's links apart.
-  func picture(of file: FileBody, _ size: PictureScaler.Size, source: String) async throws -> Outcome {
-    guard file.info.size <= Self.fileByteCountMax else { return .failure(.tooLarge) }
-    let key: Key = Key(
-      path: Array(file.path.utf8), id: file.info.id, content: file.info.contentToken ?? file.info.entityTag)
-    let cached: @Sendable () -> Outcome? = { self.caches.withLock { $0[size]?.value(for: key) } }
-    if let outcome = cached() { return outcome }
+  /// - Parameter reader: the reader's address, which tells the visitors of one person's links apart.
+  func picture(
+    of file: FileSource, _ info: FileInfo, _ size: PictureScaler.Size, reader: String
+  ) async throws -> Picture {
+    guard info.size <= Self.fileByteCountMax else { return (info, .failure(.tooLarge)) }
+    let cached: @Sendable () -> Outcome? = { self.caches.withLock { $0[size]?.value(for: Key(file, info)) } }
+    if let outcome = cached() { return (info, outcome) }
     // The size is a part of the caller, so that the viewer does not wait for the listing behind it.
-    return try await self.queue.run(for: "\(size) \(source) \(file.client.profile.path ?? "")") {
-      if let outcome = cached() { return outcome }
-      let outcome: Outcome = try await self.scale(file, to: size)
+    return try await self.queue.run(for: "\(size) \(reader) \(file.client.profile.path ?? "")") { () -> Picture in
+      if let outcome = cached() { return (info, outcome) }
+      let (original, outcome): Picture = try await self.scale(file, to: size)
+      let key: Key = Key(file, original)
       let byteCount: Int = ((try? outcome.get().count) ?? 0) + key.path.count + Self.entryOverheadByteCount
       self.caches.withLock {
         $0[size, default: ApproximateLRUCache(bytesMax: Self.cacheByteCountMax)]
           .insert(outcome, for: key, byteCount: byteCount)
       }
-      return outcome
+      return (original, outcome)
     }
   }
 
-  private func scale(_ file: FileBody, to size: PictureScaler.Size) async throws -> Outcome {
+  private func scale(_ file: FileSource, to size: PictureScaler.Size) async throws -> Picture {
     do {
       let input: MemoryFile = try MemoryFile()
-      try await withTimeout(Self.readTimeout) {
-        try await file.client.read(file.path, from: 0, count: Self.fileByteCountMax) { content in
-          guard content.info.isSameVersion(as: file.info) else { throw FileBody.FileVersionChanged() }
+      let original: FileInfo = try await withTimeout(Self.readTimeout) {
+        try await file.read(count: Self.fileByteCountMax) { content in
           for try await bytes in content { try input.write(bytes) }
+          return content.info
         }
       }
-      return .success(try await self.scaler.scale(input, to: size))
-    } catch let refusal as PictureScaler.Refusal {
-      return .failure(refusal)
+      guard original.size <= Self.fileByteCountMax else { return (original, .failure(.tooLarge)) }
+      do {
+        return (original, .success(try await self.scaler.scale(input, to: size)))
+      } catch let refusal as PictureScaler.Refusal {
+        return (original, .failure(refusal))
+      }
     } catch let failure as ConfinedProgram.Failure {
       self.note("cannot make a thumbnail: \(failure)")
       throw failure

@@ -106,6 +106,8 @@ struct DAVSite: Sendable {
         error.hasProtectedContents
         ? "you may not remove everything in it" : "removed files are not kept there; remove it first"
       return .plain(.conflict, "\(error.path): this was not replaced, as \(reason)")
+    } catch XMLReader.Fault.limitExceeded {
+      return .plain(.badRequest, "The XML has too many elements, attributes or levels, or its names are too long.")
     } catch is XMLReader.Fault {
       return .plain(.badRequest, "The body is not valid XML for this request.")
     } catch {
@@ -138,7 +140,8 @@ struct DAVSite: Sendable {
     guard let place = self.site.transferLimiter.reserveSlot() else { throw Refusal(.serviceUnavailable) }
     let info = try await self.client.stat(path.text)
     guard info.hasContent else { throw Refusal(.methodNotAllowed) }
-    var response = try await FileResponse(self.client, path.text, info).response(request, place)
+    var response = try await FileResponse(FileSource(client: self.client, path: path.text), info)
+      .response(request, place)
     response.headers[.contentType] = MediaType.forFileManagers(path.name ?? "")
     // If a browser displays the file, it must run no scripts from it.
     response.headers[.contentSecurityPolicy] = "default-src 'none'; sandbox"
