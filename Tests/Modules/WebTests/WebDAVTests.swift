@@ -270,4 +270,36 @@ struct WebDAVTests {
     #expect(first != nil && second != nil && first?.token != second?.token)
     #expect(try locks.release(#require(first).token, on: path("/s")) && !locks.release("urn:x", on: path("/s")))
   }
+
+  @Test("At most 64 shared locks cover a path")
+  func sharedLocks() throws {
+    let locks = DAVLocks()
+    let taken = try (0..<70).compactMap { index in
+      let path = try #require(WebPath(tree: ["/", "/a", "/a/b"][index % 3]))
+      return locks.acquire(path, isDeep: true, isShared: true, owner: "", seconds: 60)
+    }
+    #expect(taken.count == 64)
+  }
+
+  @Test("A namespace counts for each name that uses it, and a repeated property is answered once")
+  func repeatedNames() throws {
+    func document(_ length: Int, _ content: String) -> [UInt8] {
+      Array("<propfind xmlns='DAV:' xmlns:x='\(String(repeating: "u", count: length))'>\(content)</propfind>".utf8)
+    }
+    let names = "<prop>\((0..<50).map { "<x:a\($0)/>" }.joined())</prop>"
+    #expect(try DAVProperties.PropertyRequest(document(300, names)) != nil)
+    #expect(throws: XMLReader.Fault.limitExceeded) { try DAVProperties.PropertyRequest(document(400, names)) }
+    for content in [names, "<a\((0..<50).map { " x:a\($0)=''" }.joined())/>"] {
+      #expect(throws: XMLReader.Fault.limitExceeded) { try XMLReader.read(document(3_000, content)) }
+    }
+    #expect(
+      try DAVProperties.PropertyRequest(document(1, "<prop><x:a/><getetag/><x:a/></prop>"))
+        == .some([.init("u", "a"), .dav("getetag")]))
+
+    let stored = try self.read("<a xmlns:x='\(String(repeating: "u", count: 200))'>\(names)</a>")
+    let written = Array(stored.standaloneXML.utf8)
+    #expect(DAVProperties.storedElement(in: "user.webdav.{}a", value: written) == stored)
+    #expect(DAVProperties.storedElement(in: "user.webdav.{}b", value: written) == nil)
+    #expect(DAVProperties.storedElement(in: "user.webdav.{DAV:}propfind", value: document(200, names)) == nil)
+  }
 }

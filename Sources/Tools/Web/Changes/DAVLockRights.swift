@@ -4,9 +4,6 @@ internal import BlocktreeClient
 
 /// Keeps a login from locking other people out of files that it may not write itself.
 enum DAVLockRights {
-  /// The longest description of a lock's owner.
-  static let ownerByteCountMax: Int = 2 << 10
-
   /// Whether the client may write the file, or create it if it does not exist.
   static func mayLock(_ path: WebPath, _ client: Client) async throws -> Bool {
     for place in [path, path.parent ?? .root] {

@@ -38,6 +38,10 @@ package final class DAVLocks: Sendable {
 
   package static let timeoutSecondsMax = 3_600
   private static let countMax = 4_096
+  /// The longest description of a lock's owner.
+  static let ownerByteCountMax: Int = 2 << 10
+  /// The most shared locks that cover one path. A listing repeats them for each file.
+  private static let sharedCountMax: Int = 64
 
   private final class Table: Sendable {
     let locks = Mutex<[Lock]>([])
@@ -102,7 +106,8 @@ package final class DAVLocks: Sendable {
     self.table.locks.withLock { locks in
       locks.removeAll { $0.end <= now }
       let others = locks.filter { $0.covers(path) || isDeep && $0.path.isAtOrBelow(path) }
-      guard self.hasRoom(among: locks), others.isEmpty || isShared && others.allSatisfy(\.isShared) else { return nil }
+      let canShare: Bool = isShared && others.count < Self.sharedCountMax && others.allSatisfy(\.isShared)
+      guard self.hasRoom(among: locks), others.isEmpty || canShare else { return nil }
       let lock = Lock(
         token: "urn:uuid:\(UUID().uuidString.lowercased())", path: path, isDeep: isDeep, isShared: isShared,
         owner: owner,

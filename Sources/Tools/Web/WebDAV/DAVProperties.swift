@@ -13,23 +13,32 @@ package enum DAVProperties {
     case names
     case some([XMLElement.Name])
 
+    /// The response repeats the requested names for each file.
+    private static let nameByteCountMax: Int = 16 << 10
+
     /// Nil if the body is not a valid request. An empty body asks for all properties.
     package init?(_ body: [UInt8]) throws(XMLReader.Fault) {
       if body.isEmpty {
         self = .all(including: [])
         return
       }
-      let element = try XMLReader.read(body)
+      let element = try XMLReader.read(body, nameByteCountMax: Self.nameByteCountMax)
       guard element.name == .dav("propfind") else { return nil }
       if let some = element.first(.dav("prop")) {
-        self = .some(some.elements.map(\.name))
+        self = .some(Self.distinctNames(in: some))
       } else if element.first(.dav("propname")) != nil {
         self = .names
       } else if element.first(.dav("allprop")) != nil {
-        self = .all(including: element.first(.dav("include"))?.elements.map(\.name) ?? [])
+        self = .all(including: Self.distinctNames(in: element.first(.dav("include"))))
       } else {
         return nil
       }
+    }
+
+    /// A repeated name would repeat its value, which can be large.
+    private static func distinctNames(in list: XMLElement?) -> [XMLElement.Name] {
+      var seen: Set<XMLElement.Name> = []
+      return (list?.elements ?? []).map(\.name).filter { seen.insert($0).inserted }
     }
 
     /// The names that the answer for one file must have.
@@ -108,6 +117,17 @@ package enum DAVProperties {
   package static func attribute(for name: XMLElement.Name) -> String? {
     let text = "\(Self.attributePrefix){\(name.namespace)}\(name.local)"
     return text.utf8.count <= Self.attributeNameByteCountMax ? text : nil
+  }
+
+  /// The element that an extended attribute stores; nil if it stores no property.
+  ///
+  /// Other programs may have written the attribute. The element must have the attribute's name, and must not grow much
+  /// when it is written with all its namespaces.
+  package static func storedElement(in attribute: String, value: [UInt8]) -> XMLElement? {
+    guard let name = Self.name(of: attribute),
+      let element = try? XMLReader.read(value, nameByteCountMax: 4 * value.count)
+    else { return nil }
+    return element.name == name ? element : nil
   }
 
   /// The property that an extended attribute stores; nil for other attributes.

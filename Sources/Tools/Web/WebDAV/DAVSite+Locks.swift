@@ -25,10 +25,8 @@ extension DAVSite {
     guard ["0", "infinity"].contains(depth) else { throw Refusal(.badRequest) }
     let (path, present): (WebPath, FileInfo?) = try await changes.target(requested, .replace, followsLink: true)
     let owner = wanted.first(.dav("owner"))?.innerXML ?? ""
-    if self.site.login != nil {
-      guard owner.utf8.count <= DAVLockRights.ownerByteCountMax else { throw Refusal(.contentTooLarge) }
-      guard try await DAVLockRights.mayLock(path, self.client) else { throw Refusal(.forbidden) }
-    }
+    guard owner.utf8.count <= DAVLocks.ownerByteCountMax else { throw Refusal(.contentTooLarge) }
+    if self.site.login != nil, try await !DAVLockRights.mayLock(path, self.client) { throw Refusal(.forbidden) }
     await changes.locks.releaseStaleLocks(at: path)
     let lock = self.site.locks.acquire(
       path, isDeep: depth == "infinity", isShared: scope == .dav("shared"),

@@ -32,16 +32,16 @@ extension DAVSite {
     let place = WebPath(names: path.names, meansDirectory: info.type == .directory)
     let first = try await self.responseElement(place, info, propertyRequest)
     guard includesEntries, info.type == .directory else { return .multiStatus([first]) }
-    // Read the first page before the response begins, so that an error can still set the status. A later error breaks
+    // Read the first part before the response begins, so that an error can still set the status. A later error breaks
     // the response off.
-    let firstPage: ListedPage = try await self.page(of: place, from: nil, propertyRequest)
+    let firstPart: ListedPart = try await self.part(of: place, after: nil, propertyRequest)
     let response = ResponseBody { writer in
       let head = "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<D:multistatus xmlns:D=\"DAV:\">"
-      try await writer.write(ByteBuffer(string: head + first + firstPage.elements))
-      var page: ListedPage = firstPage
-      while let cursor = page.nextCursor {
-        page = try await self.page(of: place, from: cursor, propertyRequest)
-        try await writer.write(ByteBuffer(string: page.elements))
+      try await writer.write(ByteBuffer(string: head + first + firstPart.elements))
+      var part: ListedPart = firstPart
+      while !part.rest.entries.isEmpty || part.rest.nextCursor != nil {
+        part = try await self.part(of: place, after: part.rest, propertyRequest)
+        try await writer.write(ByteBuffer(string: part.elements))
       }
       try await writer.write(ByteBuffer(string: "</D:multistatus>"))
       try await writer.finish(nil)
@@ -50,27 +50,39 @@ extension DAVSite {
   }
 
   private static let parallelCount = 16
+  /// A part of a listing ends before its page does, once it is this long.
+  private static let partByteCountMax: Int = 2 << 20
 
-  private typealias ListedPage = (elements: String, nextCursor: [UInt8]?)
+  /// `rest` has the entries of the page that are not described yet, and its cursor.
+  private typealias ListedPart = (elements: String, rest: DirectoryPage)
 
-  /// The elements `D:response` for one page of a directory.
+  /// The elements `D:response` for the next entries of a directory.
   ///
   /// Fails if an entry cannot be read. A status for that entry is not enough: programs that synchronize skip such
   /// entries, and delete their copies.
-  private func page(
-    of directory: WebPath, from cursor: [UInt8]?, _ propertyRequest: DAVProperties.PropertyRequest
-  ) async throws -> ListedPage {
-    let page: DirectoryPage = try await self.client.listPage(directory.text, from: cursor, includesInfo: true)
+  private func part(
+    of directory: WebPath, after rest: DirectoryPage?, _ propertyRequest: DAVProperties.PropertyRequest
+  ) async throws -> ListedPart {
+    let page: DirectoryPage =
+      if let rest, !rest.entries.isEmpty { rest } else {
+        try await self.client.listPage(directory.text, from: rest?.nextCursor, includesInfo: true)
+      }
     guard !page.isStale else { throw Refusal(.serviceUnavailable) }
     return try await withThrowingTaskGroup(of: (Int, String).self) { group in
-      var parts = [String](repeating: "", count: page.entries.count)
-      for (index, entry) in page.entries.enumerated() {
-        if index >= Self.parallelCount, let (done, text) = try await group.next() { parts[done] = text }
+      var (parts, byteCount): ([String], Int) = ([], 0)
+      for (index, entry) in page.entries.enumerated() where byteCount < Self.partByteCountMax {
+        if index >= Self.parallelCount, let (done, text) = try await group.next() {
+          parts[done] = text
+          byteCount += text.utf8.count
+        }
+        parts.append("")
         group.addTask { (index, try await self.responseElement(for: entry, in: directory, propertyRequest)) }
       }
       for try await (done, text) in group { parts[done] = text }
       self.noteListedNames?(zip(page.entries, parts).filter { !$0.1.isEmpty }.map { $0.0.name })
-      return (parts.joined(), page.nextCursor)
+      var rest: DirectoryPage = page
+      rest.entries.removeFirst(parts.count)
+      return (parts.joined(), rest)
     }
   }
 
@@ -122,10 +134,8 @@ extension DAVSite {
         if LookupFailure(error) == .unknown { missingStatus = HTTPResponse.Status(error) }
       }
       for (key, value) in attributes {
-        // Other programs may have written the attribute. Accept only an element with the right name, and rewrite it.
-        if let name = DAVProperties.name(of: key), let element = try? XMLReader.read(value), element.name == name {
-          stored[name] = element.standaloneXML
-        }
+        guard let element = DAVProperties.storedElement(in: key, value: value) else { continue }
+        stored[element.name] = element.standaloneXML
       }
     }
     var (found, missing) = ("", "")

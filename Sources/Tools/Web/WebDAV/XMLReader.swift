@@ -12,7 +12,7 @@ package final class XMLReader {
     case malformed
     /// The document has a document type.
     case documentType
-    /// The document exceeds a limit for elements, attributes or nesting.
+    /// The document exceeds a limit for elements, attributes, names or nesting.
     case limitExceeded
   }
 
@@ -27,17 +27,24 @@ package final class XMLReader {
   /// The text since the last tag. expat reports it in parts.
   private var text: String = ""
   private var elementCount: Int = 0
+  /// The remaining bytes for names.
+  private var nameByteCountLeft: Int
   private var root: XMLElement?
   private var fault: Fault?
 
-  private init(_ parser: XML_Parser) { self.parser = parser }
+  private init(_ parser: XML_Parser, nameByteCountMax: Int) {
+    (self.parser, self.nameByteCountLeft) = (parser, nameByteCountMax)
+  }
 
   /// Reads a document, and returns its root element.
-  package static func read(_ bytes: [UInt8]) throws(Fault) -> XMLElement {
+  ///
+  /// - Parameter nameByteCountMax: the limit for all names together, each with its namespace. A document declares a
+  ///   namespace once, but the server writes it for each name.
+  package static func read(_ bytes: [UInt8], nameByteCountMax: Int = 128 << 10) throws(Fault) -> XMLElement {
     // Naming an encoding overrides the document's declaration, which can be wrong. expat still recognizes UTF-16.
     guard let count = CInt(exactly: bytes.count), let parser = XML_ParserCreate("UTF-8") else { throw .limitExceeded }
     defer { XML_ParserFree(parser) }
-    let reader: XMLReader = XMLReader(parser)
+    let reader: XMLReader = XMLReader(parser, nameByteCountMax: nameByteCountMax)
     XML_SetUserData(parser, Unmanaged.passUnretained(reader).toOpaque())
     XML_SetStartDoctypeDeclHandler(parser) { data, _, _, _, _ in
       XMLReader.handle(data) { _ throws(Fault) in throw .documentType }
@@ -93,6 +100,10 @@ package final class XMLReader {
     for (name, value) in attributes {
       element.attributes.append(XMLElement.Attribute(name: try name.resolved(in: scope, default: ""), value: value))
     }
+    for name in [element.name] + element.attributes.map(\.name) {
+      self.nameByteCountLeft -= name.namespace.utf8.count + name.local.utf8.count
+    }
+    guard self.nameByteCountLeft >= 0 else { throw .limitExceeded }
     self.endText()
     self.open.append((element, scope))
   }
