@@ -7,6 +7,8 @@ package enum MountLimits {
   /// Maximum number of bytes that are buffered for one write step. Large steps are better, because each one waits for
   /// the disks of a majority.
   package static let writeStepByteCountMax = 2 << 20
+  /// How often a lookup tries to open a file that is being replaced.
+  static let retriedOpeningCountMax: Int = 16
   /// Files of up to this size are read when they are opened.
   package static let preloadedFileSizeMax = 128 << 10
   /// Bytes to read ahead at first, for a program that has read little sequentially.

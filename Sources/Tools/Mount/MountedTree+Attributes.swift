@@ -7,7 +7,7 @@ private import Support
 internal import Trust
 
 extension MountedTree {
-  /// Handles `stat` and `fstat`.
+  /// Throws ESTALE if the file is gone, and is not open.
   func attributes(of node: FUSENode) async throws -> FUSEReply {
     let hadName = self.state.withLock { $0.nodes.entryName(of: node) != nil }
     do {
@@ -79,8 +79,10 @@ extension MountedTree {
     }
     let (openings, lockFiles) = self.state.withLock { ($0.files.all(of: node), $0.locks.openingsWithLocks(of: node)) }
     // A program that only reads the file may have it open at the domain only for a lock.
-    if let file = (openings.map(\.file) + lockFiles).first(where: \.isOpenInDomain) {
-      return try await file.use { try await $0.describe() }
+    for file in openings.map(\.file) + lockFiles where file.isOpenInDomain {
+      do { return try await file.use { try await $0.describe() } } catch  where file.isClosed {
+        // Its program has just closed it.
+      }
     }
     // The name was removed before the domain knew that the file is open. The program keeps the bytes that were read on
     // opening.
@@ -94,7 +96,7 @@ extension MountedTree {
       if isNameless { info.linkCount = 0 }
       return info
     }
-    guard openings.isEmpty else { throw MountErrno(EIO) }
+    guard openings.allSatisfy(\.file.isClosed) else { throw MountErrno(EIO) }
     return try await self.describeByID(node)
   }
 

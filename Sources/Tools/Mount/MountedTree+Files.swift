@@ -60,6 +60,19 @@ extension MountedTree {
   }
 
   func open(_ node: FUSENode, flags: Int32, by thread: UInt32) async throws -> FUSEReply {
+    if flags.allowsWriting {
+      await self.state.withLock { $0.retriedReads.end(by: thread) }?.file.close()
+      return try await self.openNamedFile(node, flags: flags, by: thread)
+    }
+    return try await self.openingReplacedFile(node, by: thread) {
+      try await self.openNamedFile(node, flags: flags, by: thread)
+    } useHeld: {
+      .opened(self.registerOpening($0, node, $0.infoAtOpening, writes: false, flags: flags))
+    }
+  }
+
+  /// Throws ESTALE if the file has lost its name.
+  private func openNamedFile(_ node: FUSENode, flags: Int32, by thread: UInt32) async throws -> FUSEReply {
     if flags.allowsWriting, let file = self.state.withLock({ $0.nodes.file(node) }),
       self.lostWrites.with({ $0.removePlaceholder(of: file) })
     {

@@ -62,6 +62,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     var recentLookups = RecentLookupAttributes()
     var deferredLookupErrors = DeferredLookupErrors()
     var openRetries: OpenRetries = OpenRetries()
+    var retriedReads: RetriedReads<Tree.File> = RetriedReads()
     var readFiles: ReadFiles = ReadFiles()
     var accessListCache = AccessListInheritanceCache()
     var directories: [FUSEHandle: OpenDirectoryListing] = [:]
@@ -145,6 +146,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   package func flushAndRecoverPeriodically() async {
     while (try? await Task.sleep(for: MountLimits.writeBufferingTime)) != nil {
       self.tree.leases?.prefetcher.dropUnusedContents()
+      await self.endRetries(expiredAt: .now)
       let begin = ContinuousClock.now - MountLimits.writeBufferingTime
       for opening in self.state.withLock({ $0.files.all }) {
         if opening.writes.hasWritesOrFailure { await opening.writes.startStoringIfIdle() }
@@ -163,6 +165,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   /// Stores all writes and closes all files. Call this when the kernel sends no more requests.
   package func close() async {
     self.outageRetry.stop()
+    await self.endRetries(expiredAt: nil)
     let (openings, holders) = self.state.withLock { state in
       defer { (state.files, state.locks) = (OpenFiles(), LockTable()) }
       return (state.files.all, state.locks.all)
@@ -225,7 +228,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     if let failure { return self.failureReply(request, failure) }
     if let attributes = self.recentlyFoundAttributes(request) { return .attributes(attributes, validFor: .zero) }
     guard self.tree.leases != nil, case .lookup(let name) = request.operation,
-      let place = try? self.entryName(name, in: request.node)
+      let place = try? self.entryName(name, in: request.node), !self.isRetriedLookup(place, by: request.callingThreadID)
     else { return nil }
     guard let info = self.leasedInfo(at: place) ?? nil, let entry = self.leasedEntry(info, at: place) else {
       return self.entryOfChangingDirectory(at: place).map { .entry($0) }
@@ -292,7 +295,9 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     let (operation, node, thread) = (request.operation, request.node, request.callingThreadID)
     switch operation {
     case .lookup(let name):
-      return .entry(try await self.lookUpOrFindPlaceholder(self.entryName(name, in: node), by: thread))
+      let place: EntryName = try self.entryName(name, in: node)
+      if let entry = await self.entryForRetry(at: place, by: thread) { return .entry(entry) }
+      return .entry(try await self.lookUpOrFindPlaceholder(place, by: thread))
     case .create(let name, let mode, let flags, _):
       return try await self.create(
         self.entryName(name, in: node), mode: mode, self.newFileAttributes(by: request), flags: flags, by: thread)
@@ -313,7 +318,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     case .rename(let name, let directory, let newName, let options):
       return try await self.rename(
         self.entryName(name, in: node), to: self.entryName(newName, in: directory), options, by: thread)
-    case .getattr(nil): return try await self.attributes(of: node)
+    case .getattr(nil): return try await self.attributes(of: node, by: thread)
     case .getattr(let handle?): return try await self.attributes(of: node, through: handle)
     case .setattr(let change): return try await self.changeAttributes(node, change, by: thread)
     case .readlink: return .bytes(try await self.readLink(node))

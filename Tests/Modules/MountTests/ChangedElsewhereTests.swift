@@ -2,6 +2,7 @@
 
 import BlocktreeClient
 import Foundation
+import TestSupport
 import Testing
 import Trust
 
@@ -103,6 +104,70 @@ struct ChangedElsewhereTests {
       try mount.tree.edit("/d") { $0.id = FileID(generation: 2, inode: 1) }
       #expect(await mount.ask(.opendir(flags: 0), in: node, by: 5) == .failed(ESTALE))
       #expect(await mount.ask(.opendir(flags: 0), in: node, by: 5) == .failed(ENOENT))
+    }
+  }
+
+  private static func save(_ text: String, in mount: Mounted) async throws {
+    let new = try TreePath(parsing: "/new")
+    let file = try await mount.tree.open(new, writes: true, creation: FileCreation(mode: 0o644, isExclusive: true))
+    _ = try await file.write(Array(text.utf8), at: 0)
+    await file.close()
+    try await mount.tree.rename(new, to: TreePath(parsing: "/f"), replaces: true)
+  }
+
+  private static func lookUp(_ mount: Mounted) async throws -> FUSEEntry {
+    guard case .entry(let entry) = await mount.ask(.lookup(name: "f"), by: 5) else { throw TestError("lookup") }
+    return entry
+  }
+
+  @Test("A file that is replaced after every lookup is described, opened and read at the kernel's second attempt")
+  func replacedAgain() async throws {
+    try await Mounted.run { mount in
+      for failing in [Self.open, .getattr(nil)] {
+        try await Self.save("first", in: mount)
+        var node = try await Self.lookUp(mount).node
+        try await Self.save("second", in: mount)
+        #expect(await mount.ask(failing, in: node, by: 5) == .failed(ESTALE))
+        // The kernel checks its cached name first, and then looks it up anew.
+        for text in ["third", "the fourth"] {
+          node = try await Self.lookUp(mount).node
+          try await Self.save(text, in: mount)
+        }
+        guard case .attributes(let attributes, _) = await mount.ask(.getattr(nil), in: node, by: 5),
+          case .opened(let opened) = await mount.ask(Self.open, in: node, by: 5)
+        else { throw TestError("The second attempt has failed.") }
+        let file = Mounted.File(node: node, handle: opened.handle, flags: O_RDONLY, options: opened.options)
+        #expect(attributes.size == 5)
+        #expect(try await mount.read(file) == Array("third".utf8))
+        _ = await mount.ask(.release(file.handle, flags: 0, flock: nil), in: node)
+        try await eventually { mount.tree.openCount == 0 }
+      }
+    }
+  }
+
+  @Test("The second attempt sees a symbolic link that has replaced the file")
+  func replacedByLink() async throws {
+    try await Mounted.run { mount in
+      let (node, path) = (try await Self.makeFile(in: mount), try TreePath(parsing: "/f"))
+      try await mount.tree.remove(path, .file)
+      _ = try await mount.tree.makeSymbolicLink(path, to: "other")
+      #expect(await mount.ask(Self.open, in: node, by: 5) == .failed(ESTALE))
+      #expect(try await Self.lookUp(mount).attributes.mode & S_IFMT == S_IFLNK)
+    }
+  }
+
+  @Test("A small file stays readable when another opening reports the version that has lost its name")
+  func namelessVersion() async throws {
+    try await Mounted.run(keepsFiles: false) { mount in
+      try await Self.save("old", in: mount)
+      try mount.tree.edit("/f") { $0.contentToken = "old" }
+      let node = try await Self.lookUp(mount).node
+      let reader = try await mount.open(node, O_RDONLY)
+      _ = try await mount.open(node, O_RDWR)
+      try mount.tree.edit("/f") { $0.version += 1 }
+      try await Self.save("new", in: mount)
+      #expect(try await mount.attributes(of: node).linkCount == 0)
+      #expect(try await mount.read(reader) == Array("old".utf8))
     }
   }
 }

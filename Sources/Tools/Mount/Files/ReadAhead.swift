@@ -4,7 +4,7 @@ internal import BlocktreeClient
 
 /// Reads a file for one opening. If the program reads sequentially, the next parts are read before it asks for them.
 ///
-/// Cached parts are valid until a later version of the file is known. The kernel asks for the attributes each time a
+/// Cached parts are valid until later content of the file is known. The kernel asks for the attributes each time a
 /// program reads, unless a lease covers them. So the program sees the same contents as without this cache. For the same
 /// reason, a read may use any version since the last known one.
 actor ReadAhead {
@@ -12,8 +12,16 @@ actor ReadAhead {
   struct KnownState: Hashable, Sendable {
     var version: UInt64
     var byteCount: UInt64
+    private var contentToken: String?
 
-    init(_ info: FileInfo) { (self.version, self.byteCount) = (info.version, info.size) }
+    init(_ info: FileInfo) {
+      (self.version, self.byteCount, self.contentToken) = (info.version, info.size, info.contentToken)
+    }
+
+    /// A file gets a new version when it loses its name. Its bytes stay valid, and may be the only copy.
+    func outdates(_ read: FileInfo) -> Bool {
+      read.version < self.version && (self.contentToken == nil || self.contentToken != read.contentToken)
+    }
   }
 
   /// A part of the file that is cached or requested. Parts never overlap.
@@ -114,7 +122,7 @@ actor ReadAhead {
       let isAll = start == 0 && content.bytes.count <= count
       let bytes = isAll ? content.bytes : Array(content.bytes.dropFirst(start).prefix(count))
       let isEnd = offset + UInt64(bytes.count) >= content.info.size
-      guard let known = self.knownState(), content.info.version >= known.version, isEnd || !bytes.isEmpty else {
+      guard let known = self.knownState(), !known.outdates(content.info), isEnd || !bytes.isEmpty else {
         self.dropPiece(number)
         break
       }
@@ -153,7 +161,7 @@ actor ReadAhead {
       let isAwaited = piece.content == nil && requestedOffset - piece.range.upperBound < pieceByteCountMax
       if !isAwaited { self.dropPiece(number) }
     }
-    let outdated = self.pieces.filter { ($0.value.content?.info.version ?? .max) < known.version }
+    let outdated = self.pieces.filter { $0.value.content.map { known.outdates($0.info) } ?? false }
     guard outdated.isEmpty else {
       // Stop reading ahead while the file is being written. Otherwise, everything would be read again and again.
       for number in outdated.keys { self.dropPiece(number) }

@@ -73,6 +73,8 @@ final class ReopenableFile<File: DomainFile>: Sendable {
   /// Whether the domain knows that the file is open, so that it stays usable without a name.
   var isOpenInDomain: Bool { self.state.withLock { $0.file != nil } }
 
+  var isClosed: Bool { self.state.withLock { $0.isClosed } }
+
   /// Tells the domain that the file is open.
   func openInDomain() async throws { _ = try await self.openIfNeeded() }
 
