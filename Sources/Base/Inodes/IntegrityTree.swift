@@ -103,7 +103,7 @@ package struct IntegrityTree: Sendable {
 
   /// The end of the run of holes around a sector, if a zero digest above the sector stands for them. Returns nil if no
   /// such digest exists, or the nodes above are not loaded.
-  func endOfEmptySubtree(from sector: UInt64) -> UInt64? {
+  package func endOfEmptySubtree(from sector: UInt64) -> UInt64? {
     for level in stride(from: self.levels, to: 0, by: -1) {
       let span = Self.sectorsBelow(level: level)
       let key = TreeNodePosition(level: level, index: sector / span)

@@ -23,9 +23,11 @@ extension Client {
     progress: (@Sendable (UInt64) -> Void)? = nil
   ) async throws -> FileInfo {
     let target = try await DownloadTarget.at(destination, copyOptions) { _ = try await self.stat(path) }
-    for _ in 1..<Self.changingSourceAttemptsMax where target.canRestart {
+    for attempt in 1..<Self.changingSourceAttemptsMax where target.canRestart {
       do {
-        return try await self.copyRange(path, from: 0, count: nil, to: target, progress: progress)
+        // Only a single read keeps its version while the file changes.
+        return try await self.copyRange(
+          path, from: 0, count: nil, to: target, maySkipHoles: attempt == 1, progress: progress)
       } catch let error as BlocktreeError where error.reason == .conflict {
         continue
       }
@@ -46,15 +48,46 @@ extension Client {
     try await self.copyRange(path, from: offset, count: count, to: .descriptor(descriptor), progress: progress)
   }
 
+  /// - Parameter maySkipHoles: only for the whole file.
   private func copyRange(
-    _ path: String, from offset: UInt64, count: UInt64?, to target: DownloadTarget,
+    _ path: String, from offset: UInt64, count: UInt64?, to target: DownloadTarget, maySkipHoles: Bool = false,
     progress: (@Sendable (UInt64) -> Void)?
   ) async throws -> FileInfo {
     let eventLoop = self.eventLoop
-    return try await self.streamParts(path, from: offset, count: count) { parts in
+    let (info, isCopied): (FileInfo, Bool) = try await self.streamParts(path, from: offset, count: count) { parts in
       var parts = parts
       let info = try FileInfo(parts.info)
-      return try await target.receive(info, on: eventLoop, progress: progress) { try await parts.next() }
+      if maySkipHoles, target.skipsHoles(of: info) { return (info, false) }
+      return (try await target.receive(info, on: eventLoop, progress: progress) { try await parts.next() }, true)
+    }
+    if isCopied { return info }
+    let source: SparseDomainFile = SparseDomainFile(client: self, path: path)
+    do {
+      return try await target.receive(info, from: source, on: eventLoop, progress: progress)
+    } catch let error as BlocktreeError where error.reason == .versionGone {
+      throw BlocktreeError.changedDuringRead(path)
+    }
+  }
+}
+
+/// A file that is read by its path, in ranges.
+private struct SparseDomainFile: SparseSource, Sendable {
+  let client: Client
+  let path: String
+
+  func dataOrHoleExtent(at offset: UInt64, _ info: FileInfo) async throws -> FileExtent {
+    let extent: FileExtent = try await self.client.dataOrHole(in: self.path, at: offset)
+    guard extent.info.hasSameBytes(as: info) else { throw BlocktreeError.changedDuringRead(self.path) }
+    guard extent.info.size == info.size else { throw BlocktreeError.malformedAnswer("info") }
+    return extent
+  }
+
+  func prepareRead(_ range: Range<UInt64>, _ info: FileInfo) -> RangePipeline<[UInt8]>.Fetch {
+    return {
+      let part: FileBytes = try await self.client.readBytes(self.path, at: range.lowerBound, count: range.count)
+      guard part.info.hasSameBytes(as: info) else { throw BlocktreeError.changedDuringRead(self.path) }
+      guard part.bytes.count == range.count else { throw BlocktreeError.malformedAnswer("data") }
+      return part.bytes
     }
   }
 }

@@ -42,6 +42,9 @@ struct LocalFileSink {
     return self.offset
   }
 
+  /// Leaves a gap before the next write. Call this only between calls of `writeAll`.
+  mutating func skip(to offset: UInt64) { self.offset = offset }
+
   private mutating func writeBatch() async throws {
     try await self.currentWrite?.cancellableGet()
     let (write, pieces, start) = (self.write, self.pieces, self.offset)

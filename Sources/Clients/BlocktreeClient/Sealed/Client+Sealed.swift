@@ -123,6 +123,13 @@ extension Client {
       var mayRetry: Bool = target.canRestart
       do {
         let file = try await self.openSealed(path)
+        if target.skipsHoles(of: file.info) {
+          do {
+            return try await target.receive(file.info, from: file.content, on: self.eventLoop, progress: progress)
+          } catch let error as BlocktreeError where error.reason == .versionGone || error.reason == .notFound {
+            throw BlocktreeError.changedDuringRead(path)
+          }
+        }
         var parts = file.read(from: offset, count: count)
         // Until the first part arrives, a stream can start again, too.
         mayRetry = true

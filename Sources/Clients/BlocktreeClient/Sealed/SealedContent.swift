@@ -9,7 +9,7 @@ package import Trust
 
 /// The content of one version of an inode whose record was verified. Fetches the encrypted data, verifies it against
 /// the signed integrity tree, and decrypts it. The storage needs no key.
-package struct SealedContent: Sendable {
+package struct SealedContent: SparseSource, Sendable {
   let record: InodeRecord
   let key: FileKey
   private let storage: any SealedStorage
@@ -100,6 +100,10 @@ package struct SealedContent: Sendable {
     }
   }
 
+  package mutating func prepareRead(_ range: Range<UInt64>, _: FileInfo) async throws -> RangePipeline<[UInt8]>.Fetch {
+    try await self.prepareRead(range)
+  }
+
   private func sectors(of range: Range<UInt64>) -> Range<UInt64> {
     let size: UInt64 = UInt64(self.record.content.part.sectorSize)
     return range.lowerBound / size..<(range.upperBound - 1) / size + 1
@@ -110,7 +114,7 @@ package struct SealedContent: Sendable {
   /// - Parameters:
   ///   - offset: must be less than the size.
   ///   - info: the description of the same version.
-  mutating func dataOrHoleExtent(at offset: UInt64, _ info: FileInfo) async throws -> FileExtent {
+  package mutating func dataOrHoleExtent(at offset: UInt64, _ info: FileInfo) async throws -> FileExtent {
     guard info.holeByteCount > 0 else { return FileExtent(dataOf: info) }
     let size = UInt64(self.record.content.part.sectorSize)
     var search = HoleBoundaryScan(from: offset / size, in: self.tree)

@@ -111,6 +111,12 @@ package struct StoredFileVerifier: Sendable {
     while start < content.sectorCount {
       let window = start..<min(start + Self.sectorsPerBatch, content.sectorCount)
       guard try await self.loadTreeNodes(window, of: file, version, into: &tree, &report) else { return }
+      if let end = tree.endOfEmptySubtree(from: start) {
+        report.holeCount += end - start
+        progress((end - start) * UInt64(content.sectorSize))
+        start = end
+        continue
+      }
       var leaves: [UInt64: Leaf] = [:]
       for sector in window {
         guard let leaf = try? tree.leaf(at: sector) else {

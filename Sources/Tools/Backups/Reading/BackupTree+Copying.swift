@@ -49,6 +49,9 @@ extension BackupTree {
       var parts: [Data] = [Data(found.record.credential)]
       return try await target.receive(info, on: nil, progress: nil) { parts.popLast() }
     }
+    if target.skipsHoles(of: info) {
+      return try await target.receive(info, from: self.content(of: found), on: nil, progress: progress)
+    }
     let content = try self.content(of: found)
     var parts = SealedFileReader(content: content, path: found.path, rest: 0..<content.size)
     return try await target.receive(info, on: nil, progress: progress) { try await parts.next().map { Data($0) } }
