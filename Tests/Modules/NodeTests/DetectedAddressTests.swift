@@ -77,6 +77,19 @@ struct DetectedAddressTests {
     #expect(MachineNetwork.current().addresses.contains { $0.host == "127.0.0.1" })
   }
 
+  @Test("The address in the router's subnet is preferred, also if it is an alias")
+  func routerSubnet() {
+    let route = "eth0\t00000000\t0101A8C0\t0003\t0\t0\t100\t00000000\n"
+    for label in ["eth0", "eth0:1"] {
+      let network = MachineNetwork([
+        .init(host: "10.9.9.9", interface: "eth0", mask: 0x00FF_FFFF),
+        .init(host: "192.168.1.20", interface: label, mask: 0x00FF_FFFF),
+      ]) { $0 == "route" ? route : "" }
+      #expect(DetectedAddress(connectedFrom: nil, in: network, allowsIPv6: false).host == "192.168.1.20")
+      #expect(DetectedAddress(connectedFrom: "10.9.9.9", in: network, allowsIPv6: false).host == "10.9.9.9")
+    }
+  }
+
   @Test("An address stays if it was chosen in setup, in node.json or in the environment")
   func chosen() async throws {
     func detects(chosen: String? = nil, edit: String? = nil, variable: String? = nil) async throws -> Bool {

@@ -32,16 +32,18 @@ package struct DetectedAddress: Codable, Hashable, Sendable {
     let usable: [MachineNetwork.Address] = network.addresses.filter {
       $0.isLasting && (allowsIPv6 || !$0.isIPv6) && Kind(of: $0.host) == Kind(of: former ?? $0.host)
     }
-    func rank(_ address: MachineNetwork.Address) -> (Int, UInt32, Int) {
+    func rank(_ address: MachineNetwork.Address) -> (Int, UInt32, Int, Int) {
       // The longest common beginning keeps an address in its subnet.
       let common: Int = zip(address.host, former ?? "").prefix { $0 == $1 }.count
-      return (address.isIPv6 ? 1 : 0, address.defaultRouteMetric ?? .max, -common)
+      return (address.isIPv6 ? 1 : 0, address.defaultRouteMetric ?? .max, -common, address.isInRouterSubnet ? 0 : 1)
     }
     func best(_ isCandidate: (MachineNetwork.Address) -> Bool) -> MachineNetwork.Address? {
       usable.filter(isCandidate).min { rank($0) < rank($1) }
     }
+    // A stored name can be that of an alias.
+    let interface: String? = self.interface.map(MachineNetwork.interface(ofLabel:))
     let next: MachineNetwork.Address? =
-      best { $0.host == former && $0.interface == self.interface } ?? best { $0.interface == self.interface }
+      best { $0.host == former && $0.interface == interface } ?? best { $0.interface == interface }
       ?? best { $0.host == former } ?? best { self.followsDefaultRoute && $0.defaultRouteMetric != nil }
     return DetectedAddress(
       host: next?.host ?? former, interface: self.interface ?? next?.interface,

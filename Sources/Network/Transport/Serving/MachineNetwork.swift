@@ -13,9 +13,18 @@ package struct MachineNetwork: Sendable {
     var defaultRouteMetric: UInt32?
     /// False for an address that is link-local, temporary, deprecated, or not confirmed yet.
     var isLasting: Bool = true
+    /// The subnet mask of an IPv4 address, in network byte order.
+    var mask: UInt32?
+    /// Whether the IPv4 subnet has the router of the interface's default route.
+    var isInRouterSubnet: Bool = false
 
     package var isIPv6: Bool { self.host.contains(":") }
     var isLoopback: Bool { self.host.hasPrefix("127.") || self.host == "::1" }
+
+    /// - Parameter other: an IPv4 address in network byte order.
+    fileprivate func hasInSubnet(_ other: UInt32) -> Bool {
+      self.mask.map { inet_addr(self.host) & $0 == other & $0 } ?? false
+    }
   }
 
   /// The addresses of connected interfaces, in the kernel's order.
@@ -69,12 +78,19 @@ package struct MachineNetwork: Sendable {
         case AF_INET6: SocketAddress(UnsafeRawPointer(address).loadUnaligned(as: sockaddr_in6.self))
         default: nil
         }
-      return socket?.ipAddress.map { Address(host: $0, interface: String(cString: entry.ifa_name)) }
+      let mask: UInt32? = entry.ifa_netmask.flatMap { mask in
+        guard socket?.protocol == .inet else { return nil }
+        return SocketAddress(UnsafeRawPointer(mask).loadUnaligned(as: sockaddr_in.self)).ipAddress.map { inet_addr($0) }
+      }
+      return socket?.ipAddress.map { Address(host: $0, interface: String(cString: entry.ifa_name), mask: mask) }
     }
   }
 }
 
 extension MachineNetwork {
+  /// An alias such as `eth0:1` labels an address of `eth0`.
+  static func interface(ofLabel label: String) -> String { String(label.prefix { $0 != ":" }) }
+
   /// Adds routes and flags to addresses.
   ///
   /// - Parameter table: returns the text of a file in `/proc/net`.
@@ -84,8 +100,8 @@ extension MachineNetwork {
         .map { $0.split { $0 <= UInt8(ascii: " ") }.map { Substring($0) } }.filter { $0.count >= columns }
     }
     // Interface, destination, gateway, flags, two counts, metric, mask.
-    let routes4: [(Substring, UInt32?)] = rows("route", columns: 8).filter { $0[7] == "00000000" }
-      .map { ($0[0], UInt32($0[6])) }
+    let defaults4: [[Substring]] = rows("route", columns: 8).filter { $0[7] == "00000000" }
+    let routes4: [(Substring, UInt32?)] = defaults4.map { ($0[0], UInt32($0[6])) }
     // Destination and source with their lengths, gateway, metric, two counts, flags, interface. Routes on `lo` reject.
     let routes6: [(Substring, UInt32?)] = rows("ipv6_route", columns: 10).filter { $0[1] == "00" && $0[9] != "lo" }
       .map { ($0[9], UInt32($0[5], radix: 16)) }
@@ -99,10 +115,13 @@ extension MachineNetwork {
     self.addresses = addresses.map { address in
       let routes: [(Substring, UInt32?)] = address.isIPv6 ? routes6 : routes4
       let isLinkLocal: Bool = address.host.hasPrefix("169.254.") || address.host.hasPrefix("fe80:")
+      let interface: String = Self.interface(ofLabel: address.interface)
+      let routers: [UInt32] = defaults4.filter { $0[0] == interface }.compactMap { UInt32($0[2], radix: 16) }
       return Address(
-        host: address.host, interface: address.interface,
-        defaultRouteMetric: routes.filter { $0.0 == address.interface }.compactMap(\.1).min(),
-        isLasting: !isLinkLocal && !transient.contains(address.host))
+        host: address.host, interface: interface,
+        defaultRouteMetric: routes.filter { $0.0 == interface }.compactMap(\.1).min(),
+        isLasting: !isLinkLocal && !transient.contains(address.host), mask: address.mask,
+        isInRouterSubnet: routers.contains { address.hasInSubnet($0) })
     }
   }
 }
