@@ -60,7 +60,7 @@ struct ReadTurnTests {
           .with { $0.path = "/many/0" }, Invocation(caller: Self.owner, abandonment: abandonment)
         ).data == Data([1]))
       let dropped = handler.filesystem.overload.droppedReads.load(ordering: .relaxed)
-      #expect(dropped == 3)
+      #expect(dropped == 0, "Reads that have not waited are no sign of overload")
     }
   }
 
@@ -79,6 +79,8 @@ struct ReadTurnTests {
         // Yielding sees the listing wait even if this thread is too slow for a timer.
         let end = ContinuousClock.now + .seconds(30)
         while counts.waitingReads.load(ordering: .relaxed) == 0, ContinuousClock.now < end { await Task.yield() }
+        // Block the loop, so that the listing waits long enough to count as dropped.
+        usleep(60_000)
         abandonment.abandon()
         for turn in blocking { turn?.end() }
         var entryCounts: [Int?] = [await dropped]

@@ -13,12 +13,16 @@ package final class ReadTurns: Sendable {
   static let smallListingEntryCountMax: Int = 32
   /// A read of at most this many bytes takes no turn.
   static let smallReadByteCountMax: UInt64 = 128 << 10
+  /// An abandoned read counts as dropped only after it has waited this long for turns. Clients also abandon reads at an
+  /// idle node.
+  private static let droppedWaitMin: Duration = .milliseconds(50)
 
   private let core: Filesystem
   private let principal: TreePath?
   private let abandonment: CallAbandonment?
   private let hasBegun: Atomic<Bool> = Atomic(false)
   private let isDropped: Atomic<Bool> = Atomic(false)
+  private let waitedMicroseconds: Atomic<Int> = Atomic(0)
 
   init(in core: Filesystem, for caller: CallerIdentity, _ abandonment: CallAbandonment?) {
     (self.core, self.principal, self.abandonment) = (core, caller.path, abandonment)
@@ -40,7 +44,9 @@ package final class ReadTurns: Sendable {
       computesOnEventLoop: computesOnEventLoop, poolThreadCount: isLocal ? self.core.content.workers.threadCount : nil)
     if let turn = step.turnIfFree() { return turn }
     self.core.overload.waitingReads.add(1, ordering: .relaxed)
+    let start: ContinuousClock.Instant = .now
     let turn: ReadStep.Turn = await step.waitForTurn()
+    self.waitedMicroseconds.add(Int(start.duration(to: .now) / .microseconds(1)), ordering: .relaxed)
     self.core.overload.waitingReads.subtract(1, ordering: .relaxed)
     if self.abandonment?.isAbandoned == true {
       turn.end()
@@ -56,7 +62,10 @@ package final class ReadTurns: Sendable {
   }
 
   private func drop() -> FilesystemError {
-    if !self.isDropped.exchange(true, ordering: .relaxed) { self.core.overload.droppedReads.add(1, ordering: .relaxed) }
+    let waited: Duration = .microseconds(self.waitedMicroseconds.load(ordering: .relaxed))
+    if waited >= Self.droppedWaitMin, !self.isDropped.exchange(true, ordering: .relaxed) {
+      self.core.overload.droppedReads.add(1, ordering: .relaxed)
+    }
     return .sector(.notServing)
   }
 }
