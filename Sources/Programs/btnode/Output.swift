@@ -2,10 +2,16 @@
 
 private import Glibc
 internal import Support
+internal import Trees
 
 /// Writes lines to standard output and standard error, without buffering.
 enum Output {
-  static func line(_ text: String) { self.write(text + "\n", to: STDOUT_FILENO) }
+  /// Escapes control characters other than line ends, because names can contain them.
+  static func line(_ text: String) {
+    let lines: [String] = text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false)
+      .map { Terminal.escaped(String($0)) }
+    self.write(lines.joined(separator: "\n") + "\n", to: STDOUT_FILENO)
+  }
 
   static func text(_ text: String) { self.write(text, to: STDOUT_FILENO) }
 

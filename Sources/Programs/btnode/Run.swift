@@ -6,6 +6,7 @@ internal import Foundation
 internal import Logging
 internal import Node
 internal import Transport
+internal import Trees
 internal import Trust
 
 struct Run: AsyncParsableCommand {
@@ -63,7 +64,7 @@ struct Run: AsyncParsableCommand {
       environment: ProcessInfo.processInfo.environment, process: ProcessInfo.processInfo.processIdentifier)
     try await Node(directory, configuration, logger: logger, manager: manager).run { ready in
       let addresses = ready.addresses.map(\.description).joined(separator: " ")
-      Output.line("ready \(ready.domain) \(ready.process) \(addresses)")
+      Output.line(Terminal.escaped("ready \(ready.domain) \(ready.process) \(addresses)"))
     }
   }
 

@@ -193,6 +193,18 @@ struct MountCommandTests {
       """)
   }
 
+  @Test("a mount in the foreground escapes control characters in its line")
+  func oddName() async throws {
+    try await self.bash.succeed(
+      #"""
+      mkdir m; btrpc mkdir $'/odd\e[1m\nname'
+      XDG_STATE_HOME=$PWD/state btrpc mount --foreground $'/odd\e[1m\nname' m > line &
+      until test -s line; do kill -0 $!; sleep 0.05; done
+      kill $!; wait $!
+      grep --fixed-strings '/odd\u{1b}[1m\nname is mounted at' line
+      """#)
+  }
+
   @Test("sparse files keep their holes when programs copy them there and back")
   func holes() async throws {
     try await self.bash.succeed("btrpc mkdir /sparse")

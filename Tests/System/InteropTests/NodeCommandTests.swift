@@ -32,6 +32,19 @@ struct NodeCommandTests {
     #expect(try FileManager.default.contentsOfDirectory(atPath: self.directory) == [])
   }
 
+  @Test("btnode escapes control characters in a node's name, so that 'ready' is one line")
+  func oddName() async throws {
+    try await Shell(directory: self.directory, profile: "\(self.directory)/node/profile").succeed(
+      #"""
+      btnode init --dir node --listen 127.0.0.1:0 --root-key-to key.pem --name $'a\e[1m\nb' > made
+      btnode run --dir node > ready &
+      until test -s ready; do kill -0 $!; sleep 0.05; done
+      kill $!; wait $!
+      grep --fixed-strings '/a\u{1b}[1m\nb 127.0.0.1:' ready
+      (! grep $'\e' made)
+      """#)
+  }
+
   @Test("btnode names the option that is wrong, or the setting of the environment")
   func settings() async throws {
     let made = try await self.btnode("init --dir DIR/node --listen 127.0.0.1:0 --root-key-to DIR/key.pem")

@@ -213,7 +213,7 @@ struct MountCommand: AsyncParsableCommand {
     blocktree_serve_filesystem()
     if self.foreground {
       try await self.serve(path, at: place) {
-        try CommandOutput.printLine("\(path.text) is mounted at \(place.path); Ctrl-C unmounts it")
+        try CommandOutput.printLine(Terminal.escaped("\(path.text) is mounted at \(place.path); Ctrl-C unmounts it"))
         try CommandOutput.flush()
       } note: {
         CommandOutput.printError(Terminal.escaped("btrpc: \($0)"))
