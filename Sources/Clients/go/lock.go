@@ -283,7 +283,9 @@ func (l *Lock) isGone(ctx context.Context, c *Client) bool {
 	return l.isHeldFile && contains(hiding, newError(err).Reason)
 }
 
-func newGoneError() *Error { return &Error{Reason: reasonFenced, Message: "its file was replaced or removed"} }
+func newGoneError() *Error {
+	return &Error{Reason: reasonFenced, Message: "its file was replaced or removed"}
+}
 
 // findFile returns the id of the file that a path leads to. Unlike Stat, it does not open a closed client again.
 func (c *Client) findFile(ctx context.Context, path string) (id *blocktreev1.FileId, err error) {
