@@ -164,10 +164,12 @@ struct ChangedElsewhereTests {
       let node = try await Self.lookUp(mount).node
       let reader = try await mount.open(node, O_RDONLY)
       _ = try await mount.open(node, O_RDWR)
+      _ = try await mount.read(reader)
       try mount.tree.edit("/f") { $0.version += 1 }
       try await Self.save("new", in: mount)
       #expect(try await mount.attributes(of: node).linkCount == 0)
       #expect(try await mount.read(reader) == Array("old".utf8))
+      #expect(mount.notifications.isEmpty)
     }
   }
 }

@@ -53,6 +53,10 @@ struct KernelAttributes: Sendable {
       info.version != self.infoKnownToKernel.version
         || info.version > 0 && info.changed != self.infoKnownToKernel.changed
     else { return [] }
+    // The file may only have lost its name. Then the kernel's pages can be the only copy.
+    if let token = info.contentToken, token == self.infoKnownToKernel.contentToken, self.hasSameSizeAndTime(info) {
+      return []
+    }
     guard self.isMultithreaded(at: now) else { return hasPages && self.hasSameSizeAndTime(info) ? .contents : [] }
     // Only an answer, or a read that ends early, can make a file shorter in the kernel. After `.contents`, the kernel
     // ignores the answer's attributes. So omit it if the file got shorter and the kernel has no pages to drop.
