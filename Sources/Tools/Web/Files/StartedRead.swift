@@ -27,6 +27,9 @@ final class StartedRead: Sendable {
       try await source.read(from: offset, count: count) { file in
         infos.continuation.yield(file.info)
         for await (range, writer) in destinations.stream {
+          // This task can run on the connection's event loop, where NIO writes at once. The head of the response comes
+          // from another thread, and may still be in the loop's queue.
+          await Task.yield()
           return try await StartedRead.copy(range, of: file, readFrom: offset, to: writer)
         }
       }
