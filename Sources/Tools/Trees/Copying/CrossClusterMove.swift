@@ -165,7 +165,7 @@ package struct CrossClusterMove: Sendable {
     if original.type != .symbolicLink, shares.leavesShares(original) {
       let hasShares: Bool = copied.contains { $0.info.share?.isAutomatic == false }
       let state: String = hasShares ? "private now, except for the shared folders in it" : "private now"
-      self.note("\(destination): this has left its shared folder, and is \(state); open it with 'btrpc chmod -R'")
+      self.note("\(destination): this has left its shared folder, and is \(state); see 'btrpc help share'")
     }
     return (info, copied)
   }
