@@ -26,7 +26,7 @@ struct InputMistakeTests {
       #"""
       start
       mailed() { sed 's/^/> /; s/--/—/g; s/ /\xc2\xa0/g' | tr '\n' ' '; }
-      btrpc profile request eve | mailed > request
+      { printf 'Gr\xfc\xdfe\n'; btrpc profile request eve | mailed; } > request
       btrpc user add /eve --request request > join
       fails_with 'is a join package, not a request' btrpc user add /bob --request join
       fails_with 'lacks the line -----END' btrpc profile join eve --credential <(sed '$d' join)

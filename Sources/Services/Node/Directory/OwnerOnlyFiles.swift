@@ -119,7 +119,8 @@ extension OwnerOnlyFiles {
     guard let bytes = try Self.readAll(file, path, limit: Self.defaultByteCountMax) else {
       throw .refusal(.tooLarge, path)
     }
-    return try Self.decode(bytes, from: path)
+    // Only the PEM blocks matter, so a mail around them may have any encoding.
+    return String(decoding: SavedText.normalized(bytes), as: UTF8.self)
   }
 
   private static func decode(_ bytes: [UInt8], from path: String) throws(NodeError) -> String {

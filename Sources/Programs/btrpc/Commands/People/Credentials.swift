@@ -161,11 +161,8 @@ struct IssueOptions: ParsableArguments {
       try BoundedInput.readAll(path == "-" ? 0 : LocalFile.open(path, 0), limit: 4 << 20)
     }
     guard let bytes else { throw CommandFailure("\(path): this is too large; the limit is 4 MiB") }
-    guard let text = SavedText.decoded(bytes) else {
-      throw CommandFailure(
-        "\(path): this is not a text file")
-    }
-    return text
+    // Only the PEM blocks matter, so a mail around them may have any encoding.
+    return String(decoding: SavedText.normalized(bytes), as: UTF8.self)
   }
 }
 
