@@ -29,7 +29,7 @@ struct SparseDownloadTests {
           for offset in 0 4999999900000; do cmp --ignore-initial $offset --bytes 1000000 image $1/image; done
         }
         btrpc get -r /d plain; check plain
-        btrpc backup get -r kept /d restored; check restored
+        btrpc backup get kept /d restored; check restored
         mkdir sealed
         for name in small image; do btrpc --profile ann get --sealed /d/$name sealed/$name; done
         check sealed

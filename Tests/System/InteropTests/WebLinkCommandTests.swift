@@ -91,7 +91,7 @@ struct WebLinkCommandTests {
       until test -s served; do kill -0 $server; sleep 0.05; done
       link=$(btrpc --profile ann share link /team/d)
       dav=${link%/s/*}/dav/team
-      get() { curl --silent --show-error --fail --insecure --noproxy '*' --user "ann:$password" "$@"; }
+      get() { curl --silent --show-error --fail --fail-early --insecure --noproxy '*' --user "ann:$password" "$@"; }
 
       (until test -e done; do get --upload-file '{b,a,b,a,b,a,b,a}' $dav/d/f; done) &
       saver=$!
