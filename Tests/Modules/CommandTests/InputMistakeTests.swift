@@ -12,8 +12,8 @@ struct InputMistakeTests {
       export HOME=$PWD BLOCKTREE_LOGINS=$PWD/logins
       start() {
         btnode init --root-key-to root-key.pem --dir node --listen \(NodeUnderTest.newHost()):7001 > /dev/null
-        : > ready; btnode run --dir node > ready 2> log &
-        until grep -q ^ready ready; do kill -0 $!; sleep 0.05; done
+        : > ready; btnode run --dir node > ready 2> log & node=$!
+        until grep -q ^ready ready; do kill -0 $node; sleep 0.05; done
       }
       \(script)
       """)
@@ -39,7 +39,7 @@ struct InputMistakeTests {
       fails_with '"path" is given twice' btrpc --profile eve stat /
       (umask 077; echo '{"plans": [], "plans": []}' > node/profile/backups.json)
       fails_with '"plans" is given twice' btrpc backup run
-      kill $!; wait $!
+      kill $node; wait $node
       sed -i '1s/{/{"listen": "127.0.0.1:1",/' node/node.json
       fails_with '"listen" is given twice' btnode run --dir node
       """#)
