@@ -63,6 +63,20 @@ struct InputMistakeTests {
       """)
   }
 
+  @Test("An invitation that replaces a storage-only node gives it no keys", arguments: ["/disk", "/vault/disk"])
+  func replacedNode(path: String) async throws {
+    try await self.succeed(
+      """
+      start
+      btrpc mkdir /vault
+      btnode request --dir lost --listen \(NodeUnderTest.newHost()):7001 > request
+      btrpc node add \(path) --services sector --request request > /dev/null
+      btrpc node invite \(path) --replace | btnode setup --code - --dir new --no-start \
+        --listen \(NodeUnderTest.newHost()):7001 > joined
+      grep -F -- 'node add \(path) --services sector --request' joined
+      """)
+  }
+
   @Test("The list of calls can be limited to a service")
   func callsOfService() async throws {
     try await self.succeed(

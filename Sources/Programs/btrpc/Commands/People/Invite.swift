@@ -104,9 +104,11 @@ struct ProcessInvite: ClientCommand {
   @OptionGroup var options: GlobalOptions
 
   @Option(
-    help: ArgumentHelp("The services that the node hosts, separated by commas.", valueName: "services"),
+    help: ArgumentHelp(
+      "The services that the node hosts, separated by commas (default: those of the replaced node, or sector,filesystem).",
+      valueName: "services"),
     completion: .list(["sector,filesystem", "sector", "filesystem"]))
-  var services = "sector,filesystem"
+  var services: String?
 
   @Flag(name: .customLong("any-service"), help: "Accept names of services that look misspelt.")
   var acceptsMisspeltNames = false
@@ -119,13 +121,36 @@ struct ProcessInvite: ClientCommand {
   var path: RemotePath
 
   func validate() throws {
-    do { _ = try ServiceNames.parseCheckingSpelling(self.services, takesAny: self.acceptsMisspeltNames) } catch {
+    guard let services else { return }
+    do { _ = try ServiceNames.parseCheckingSpelling(services, takesAny: self.acceptsMisspeltNames) } catch {
       throw ValidationError(error.message)
     }
   }
 
+  /// A replacement keeps the services, so that a storage-only node does not get the keys.
+  private func chosenServices(_ client: Client) async throws -> [String] {
+    if let services { return try ServiceNames.parseCheckingSpelling(services, takesAny: self.acceptsMisspeltNames) }
+    if self.invitation.terms.replace, let file = try await self.presentCredential(client),
+      file.credential.kind == .process
+    {
+      return file.claims.services.map(\.name)
+    }
+    return ["sector", "filesystem"]
+  }
+
+  /// Nil if the path has none. Does not ask the node's own site, which may be lost.
+  private func presentCredential(_ client: Client) async throws -> VerifiedCredentialFile? {
+    guard self.path.parent?.parent == nil else { return try await client.credentialFromAbove(at: self.path.text) }
+    do {
+      let info: FileInfo = try await client.stat(self.path.text, followsLink: false)
+      return info.type == .credential ? try await client.storedCredential(info.id, at: self.path.text) : nil
+    } catch let error as BlocktreeError where error.reason == .notFound {
+      return nil
+    }
+  }
+
   func run(_ client: Client) async throws {
-    let services = try ServiceNames.parseCheckingSpelling(self.services, takesAny: self.acceptsMisspeltNames)
+    let services: [String] = try await withErrorPath(self.path.text) { try await self.chosenServices(client) }
     let notes = await DelegationNotes(adding: self.path, hosting: services, client)
     let package = try await self.invitation.invite(
       .process(services: services), at: self.path, typedAt: "btnode setup", client, json: self.options.json)
