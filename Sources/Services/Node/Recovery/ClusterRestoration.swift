@@ -376,16 +376,21 @@ package struct ClusterRestoration: Sendable {
     guard let identity = reissued?.identity ?? node.identity else { throw NodeError.missing(node.directory.credential) }
     let keys: RestoredKeys = RestoredKeys(
       process: identity.file, keys: identity.keys, holders: holders, home: node.home, isOnNewMachine: hasNewKeys)
-    let made: (warrant: RecoveryWarrant?, principals: [PrincipalInBackup], keyWarnings: [String]) =
+    let made: (warrant: RecoveryWarrant?, principals: [PrincipalInBackup], keys: RestoredKeys.Report) =
       try await SoleMemberTransition.run(
         place, identity, term: imported.term, known: incarnations, key: node.rootKeys?.signing, &former,
         self.credentialValidityChoices, keys)
     // Do not begin a list in an old directory: the next restore would take it for complete.
     if hasList || !OwnerOnlyFiles.exists(node.directory.credential) { try list.write(former) }
+    let reader: BackupReaderKeys = .init(root: node.root, agreement: (node.rootKeys ?? identity.keys).agreement)
+    let keyWarnings: [String] = try await self.reading(source) {
+      let tree: BackupTree? = made.keys.closedDirectories.isEmpty ? nil : try? await source.tree(reader)
+      return await SoleMemberTransition.warnings(made.keys, tree: tree)
+    }
     var result: Result = Result(
       source: source, backup: imported.summary, process: identity.credential.path, hasFormerCredentialList: hasList,
       laterBackup: later.id, principals: made.principals, warrant: made.warrant, storeWarnings: imported.storeWarnings,
-      warnings: made.keyWarnings + review.warnings + later.warnings + ownerWarnings, answeringMembers: answering)
+      warnings: keyWarnings + review.warnings + later.warnings + ownerWarnings, answeringMembers: answering)
     let hasAddresses: Bool = self.processSettings.listen != nil || self.processSettings.advertise != nil
     if hasAddresses, OwnerOnlyFiles.exists(node.directory.credential) {
       result.warnings.append(
@@ -395,7 +400,6 @@ package struct ClusterRestoration: Sendable {
       .init(listen: $0.addresses.listen, address: $0.addresses.advertised)
     }
     result.recreatedOwner = reissued?.owner.map { RecreatedOwner(path: $0.path, hasFormerKeys: $0.hasFormerKeys) }
-    let reader: BackupReaderKeys = .init(root: node.root, agreement: (node.rootKeys ?? identity.keys).agreement)
     result.losses = try await imported.salvage?.losses(of: imported.summary, reader, store: imported.storeLosses)
     return (result, reissued)
   }

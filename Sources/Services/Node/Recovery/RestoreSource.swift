@@ -98,6 +98,20 @@ package enum RestoreSource: Hashable, Sendable {
     return nil
   }
 
+  /// The files of this backup, with the other clusters' backups beside it; nil for a store or a pipe.
+  func tree(_ keys: BackupReaderKeys) async throws -> BackupTree? {
+    guard !self.isStore, try self.canBeReadAgain() else { return nil }
+    let (folder, name): (String, String) = OwnerOnlyFiles.split(self.path)
+    if let store = try await BackupStore.openIfPresent(LocalBackupLocation(folder)),
+      let choice = BackupChoice(
+        try await ReadableBackup.all(in: store).readable, of: keys.domain, id: String(name.dropLast(".backup".count)))
+    {
+      return BackupTree(keys, choice)
+    }
+    let own: BackupCatalog = try await ReadableBackup.all(at: LocalBackupLocation(self.path))
+    return BackupTree(keys, BackupChoice(own.readable, of: keys.domain))
+  }
+
   /// False for standard input and pipes.
   func canBeReadAgain() throws -> Bool {
     try self.path != "-" && LocalFile.describe(self.path, followsLink: true).kind != .other

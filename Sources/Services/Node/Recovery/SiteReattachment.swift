@@ -59,7 +59,7 @@ package struct SiteReattachment: Sendable {
       // These copies are from the parent's lost history.
       OwnerOnlyFiles.removeTree(self.directory.parentCacheFile)
       try ClusterRestoration.saveGenerationNumber(generation, in: self.directory)
-      return made.keyWarnings
+      return await SoleMemberTransition.warnings(made.keys, tree: nil)
     } catch {
       throw ClusterRestoration.userFacingError(error, place, place)
     }

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Backups
 internal import BlocktreeClient
 internal import Filesystem
+internal import Inodes
 internal import SectorStore
 internal import Sectors
 internal import Support
@@ -20,11 +22,16 @@ enum SoleMemberTransition {
     return former + Self.termGap + .random(in: 0..<Self.termGap)
   }
 
-  private static func warnings(_ report: RestoredKeys.Report) -> [String] {
-    var warnings: [String] = report.closedDirectories.map { directory in
+  /// - Parameter tree: for the paths of directories. Without it, they are named by their ids.
+  static func warnings(_ report: RestoredKeys.Report, tree: BackupTree?) async -> [String] {
+    var warnings: [String] = []
+    for directory in report.closedDirectories {
+      var name: String = "\(directory.id)"
+      if let tree { name = await ClosedDirectories.name(of: BlocktreeClient.FileID(directory.id), in: tree) }
       let holders: String = directory.holders.map(\.description).joined(separator: ", ")
-      return "the key-isolated directory \(directory.id) stays closed; restore again with --key-from and the former "
-        + "profile or directory of one of these: \(holders)"
+      warnings.append(
+        "the key-isolated directory \(name) stays closed; restore again with --key-from and the former "
+          + "profile or directory of one of these: \(holders)")
     }
     if report.dependentCount > 0 {
       warnings.append(
@@ -63,7 +70,7 @@ enum SoleMemberTransition {
     _ directory: String, _ identity: NodeDirectory.Identity, term: UInt64, known: IncarnationRecord, key: SigningKey?,
     _ former: inout FormerCredentials, _ choice: ClusterRestoration.CredentialValidityChoices, _ keys: RestoredKeys
   ) async throws -> (
-    warrant: RecoveryWarrant?, principals: [ClusterRestoration.PrincipalInBackup], keyWarnings: [String]
+    warrant: RecoveryWarrant?, principals: [ClusterRestoration.PrincipalInBackup], keys: RestoredKeys.Report
   ) {
     let credential: VerifiedCredential = identity.credential
     let store: SectorStore = try await LocalFile.onThread { try SectorStore.open(at: directory) }
@@ -114,7 +121,7 @@ enum SoleMemberTransition {
       try await store.checkpoint()
       try await RestoredAccess.revoke(in: store, term: term, at: WallClock.nanoseconds())
       try await store.close()
-      return (warrant, principals, Self.warnings(report))
+      return (warrant, principals, report)
     } catch {
       store.stopWithoutCheckpoint()
       throw error

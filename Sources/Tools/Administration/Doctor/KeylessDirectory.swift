@@ -25,7 +25,7 @@ struct KeylessDirectory: Sendable {
     guard let holders else {
       return Finding(
         .critical, [self.path], "\(self.path) has no fitting key, because only its site or the parent was restored",
-        "restore both from backups of one time, or copy its files", "btrpc backup get TARGET PATH FOLDER")
+        "to open it with the root key, follow docs/recovery.md#files-are-missing-at-a-site")
     }
     if !facts.processes.contains(where: { holders.contains($0.name) }), facts.gaps.isEmpty, !facts.isRestricted {
       return Finding(

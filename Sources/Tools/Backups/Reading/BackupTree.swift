@@ -50,6 +50,9 @@ package final class BackupTree: Sendable {
   let state = Mutex(State())
   let verified: SigningCache
 
+  /// How to read the files that ``unnamedCounts`` counts.
+  package static let unnamedFilesAdvice: String = "add --root-key, or choose backups of one time with --at"
+
   private static let cachedRecordCountMax = 16_384
   private static let cachedNameCountMax = 1 << 17
   /// The names of larger directories are not cached. Each search reads a part of the directory again.
@@ -90,7 +93,8 @@ package final class BackupTree: Sendable {
     guard directory.type == .directory else { throw Self.error(.notDirectory, "This is not a directory.", path) }
     var entries: [BlocktreeClient.DirectoryEntry] = []
     let names: [Inodes.DirectoryEntry] = Array(try await self.names(in: directory).values)
-    self.countUnnamedFiles(in: directory, besides: names)
+    let unnamedCount: Int = try await self.unnamedFileCount(in: directory)
+    if unnamedCount > 0 { self.state.withLock { $0.unnamedCounts[directory.path] = unnamedCount } }
     for entry in names.sorted(by: { $0.name < $1.name }) where !entry.name.isInTrash {
       var info: BlocktreeClient.FileInfo?
       var isDamaged = false
@@ -157,6 +161,10 @@ package final class BackupTree: Sendable {
     let chain = try await path.walk(from: start, at: start.path, isDirectory: { $0.type == .directory }) {
       name, directory, position in
       guard let entry = try await self.entry(name, in: directory) else {
+        guard try await self.unnamedFileCount(in: directory) == 0 else {
+          let problem: String = "the site's backup may have it, but you cannot read all names in \(directory.path)"
+          throw Self.error(.noKey, "\(problem); \(Self.unnamedFilesAdvice)", path)
+        }
         let backup = try self.storage(of: directory.file.generation).backup
         throw BlocktreeError(
           code: .notFound, reason: .notFound, message: "The backup does not have the file.",
@@ -273,12 +281,12 @@ package final class BackupTree: Sendable {
     return names
   }
 
-  private func countUnnamedFiles(in directory: FoundFile, besides names: [Inodes.DirectoryEntry]) {
+  /// Call this after a search in the directory, which has read the site's files.
+  private func unnamedFileCount(in directory: FoundFile) async throws -> Int {
     guard let site = directory.record.attributes.part.servedByGeneration?.rawValue,
       let files = self.state.withLock({ $0.siteFiles[site] })
-    else { return }
-    let count: Int = files.subtracting(names.map(\.fileID)).count
-    if count > 0 { self.state.withLock { $0.unnamedCounts[directory.path] = count } }
+    else { return 0 }
+    return files.subtracting(try await self.names(in: directory).values.map(\.fileID)).count
   }
 
   func names(in directory: FoundFile) async throws -> [PathComponent: Inodes.DirectoryEntry] {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import BlocktreeClient
+package import BlocktreeClient
 internal import Inodes
 internal import Trust
 
@@ -21,7 +21,7 @@ package struct ClosedDirectories: Sendable {
         if tree.keyFromReadcap(of: record) == nil { records.append(record) }
       }
       for record in records {
-        self.isolated.insert((try? await Self.path(of: record, in: tree))?.description ?? "\(record.fileID)")
+        self.isolated.insert(await Self.name(of: BlocktreeClient.FileID(record.fileID), in: tree))
       }
       if self.isolated.contains(where: { (try? TreePath(parsing: $0))?.isSameOrAncestor(of: storage.home) == true }) {
         continue
@@ -47,8 +47,13 @@ package struct ClosedDirectories: Sendable {
     }
   }
 
-  private static func path(of record: InodeRecord, in tree: BackupTree) async throws -> TreePath? {
-    var (way, next): ([Inodes.FileID], InodeRecord) = ([], record)
+  /// A directory's path, or its id if the backups and keys do not tell the path.
+  package static func name(of directory: BlocktreeClient.FileID, in tree: BackupTree) async -> String {
+    (try? await Self.path(of: directory, in: tree))?.description ?? "\(directory)"
+  }
+
+  private static func path(of directory: BlocktreeClient.FileID, in tree: BackupTree) async throws -> TreePath? {
+    var (way, next): ([Inodes.FileID], InodeRecord) = ([], try await tree.record(of: directory, at: .root))
     while next.fileID != .rootDirectory {
       guard way.count < TreePath.byteCountMax / 2, let parent = next.links.part.parents.first else { return nil }
       way.append(next.fileID)

@@ -163,7 +163,7 @@ struct BackupReadingOptions: ParsableArguments {
         "skipped \(count) of the files in the site's backup, as the parent's backup lacks their names"
       CommandOutput.flushQuietly()
       CommandOutput.printError(
-        Terminal.escaped("btrpc: \(path): \(problem); choose backups of one time with --at"))
+        Terminal.escaped("btrpc: \(path): \(problem); \(BackupTree.unnamedFilesAdvice)"))
     }
   }
 

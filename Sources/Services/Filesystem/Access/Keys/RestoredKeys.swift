@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
+package import Inodes
 package import SectorStore
 package import Sectors
 package import Trust
@@ -11,7 +11,7 @@ package struct RestoredKeys: Sendable {
   /// The files whose keys the process did not get.
   package struct Report: Sendable {
     /// Cut-off directories by id, with the principals who have their keys.
-    package var closedDirectories: [(id: String, holders: [TreePath])] = []
+    package var closedDirectories: [(id: FileID, holders: [TreePath])] = []
     /// The number of files at a site's top level that depend on the parent cluster's entries.
     package var dependentCount: Int = 0
   }
@@ -124,7 +124,7 @@ package struct RestoredKeys: Sendable {
       let index = principals.firstIndex(of: credential.path) ?? principals.firstIndex(where: { members.contains($0) })
     else { return attributes }
     guard let opened = self.holders.compactMap({ key(for: $0) }).first else {
-      report.closedDirectories.append(("\(record.fileID)", principals))
+      report.closedDirectories.append((record.fileID, principals))
       return attributes
     }
     if principals[index] == credential.path || principals.count == RecordLimits.readcapsMax {

@@ -195,7 +195,7 @@ package struct SiteEntryScan: Sendable {
     }
     let lost: [FileID] = outcomes.filter { $0.value == .lost }.keys.sorted()
     guard let first = lost.first else { return nil }
-    return "a restore has left \(lost.count) of the files in \(path) without a name or key, such as \(first); restore "
-      + "the site and its parent from backups of one time, or use 'btrpc backup get'"
+    return "a restore has left \(lost.count) of the files in \(path) without a name or key, such as \(first); to "
+      + "bring them back with the root key, follow docs/recovery.md#files-are-missing-at-a-site"
   }
 }
