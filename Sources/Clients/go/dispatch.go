@@ -4,6 +4,7 @@ package blocktree
 
 import (
 	"context"
+	"errors"
 	"path"
 	"sync"
 	"time"
@@ -59,7 +60,14 @@ func (m outgoing) toNearest(ctx context.Context, c *Client) ([]byte, error) {
 	missing, scope := m.noSuchService(), m.scope
 	for i := 0; i < searchedDirectoryCountMax; i++ {
 		directory, processes, err := c.find(ctx, scope, blocktreev1.FindKind_FIND_KIND_NEAREST)
-		if err != nil {
+		var outage *Error
+		if errors.As(err, &outage) && outage.skippedSite != "" {
+			if !outage.isKeyless() {
+				missing = outage
+			}
+			scope = path.Dir(outage.skippedSite)
+			continue
+		} else if err != nil {
 			return nil, err
 		} else if directory == "" {
 			break

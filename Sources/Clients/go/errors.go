@@ -49,6 +49,8 @@ type Error struct {
 	isOutdated bool
 	// Whether this client has refused the node for its proof, and has sent it nothing.
 	isWithheld bool
+	// The site at which a search for the nearest nodes has ended, because its nodes are unreachable or storage-only.
+	skippedSite string
 	// The underlying error, if it is not from a process.
 	cause error
 }

@@ -161,16 +161,22 @@ func (c *Client) ask(ctx context.Context, scope string, kind blocktreev1.FindKin
 		return scope, c.cluster(scope).all(), nil
 	}
 	var found *blocktreev1.FoundProcesses
-	operation := operation{path: scope, subject: scope, isRepeatable: true, isFind: true}
+	isNearest := kind == blocktreev1.FindKind_FIND_KIND_NEAREST
+	operation := operation{path: scope, subject: scope, isRepeatable: true, isFind: true, skipsSites: isNearest}
 	err := c.perform(ctx, operation, func(a *attempt) error {
 		request := &blocktreev1.FindRequest{Scope: scope, Kind: kind}
-		answer, err := blocktreev1.NewDiscoveryServiceClient(a.ClientConn).Find(ctx, request)
+		var node peer.Peer
+		answer, err := blocktreev1.NewDiscoveryServiceClient(a.ClientConn).Find(ctx, request, grpc.Peer(&node))
 		if err != nil {
+			// A storage-only node cannot check permissions, so waiting for it does not help.
+			if isNearest && newError(err).Reason == reasonNotServing &&
+				a.process.trust.admit(privacy{level: confidential}, a.process.keyIn(node.AuthInfo)) == verdictKeyless {
+				return newRefusedError(a.process.path, verdictKeyless)
+			}
 			return err
 		}
 		for _, named := range []*blocktreev1.FoundProcesses{answer.GetRedirect().GetNearestAbove(), answer.GetFound()} {
-			if isClean(named.GetDirectory()) && isWithin(scope, named.Directory) &&
-				(kind == blocktreev1.FindKind_FIND_KIND_NEAREST || named.Directory == scope) {
+			if isClean(named.GetDirectory()) && isWithin(scope, named.Directory) && (isNearest || named.Directory == scope) {
 				found = named
 			}
 		}

@@ -43,6 +43,8 @@ type operation struct {
 	showsNoPath bool
 	// Whether the call is Find, which a node may get for the directories above it.
 	isFind bool
+	// Whether it ends early at a site that cannot answer, because the caller goes on above.
+	skipsSites bool
 	// Begins the text of errors; empty if they name the path anyway.
 	subject string
 	// Whether it changes something, so that only one cluster may perform it.
@@ -262,6 +264,11 @@ func (s *search) next(ctx context.Context) (*process, error) {
 	if s.last.isKeyless() && s.leaveKeyless(ctx) {
 		return s.next(ctx)
 	}
+	if s.skipsSite() {
+		skipped := *s.last
+		skipped.skippedSite = s.cluster.directory
+		return nil, &skipped
+	}
 	if s.last.isLasting() {
 		return nil, s.last
 	}
@@ -305,6 +312,17 @@ func (s *search) next(ctx context.Context) (*process, error) {
 		s.turnToScope()
 	}
 	return s.next(ctx)
+}
+
+// skipsSite reports whether the operation gives up a site on its way, whose nodes are storage-only, or stay unreachable
+// after a route check.
+func (s *search) skipsSite() bool {
+	site := s.cluster.directory
+	if !s.skipsSites || !isWithin(s.path, site) || !isBelow(site, s.client.route(path.Dir(site)).directory) {
+		return false
+	}
+	isUnreachable := s.last.Reason == reasonPeerUnreachable || s.last.isWithheld
+	return s.last.isKeyless() || isUnreachable && s.roundCount >= roundsPerRouteCheck
 }
 
 // findOthers looks for further nodes when all known ones are outdated, and reports whether it has found any.

@@ -182,9 +182,9 @@ class ReplicatedDomain(Domain):
         for process in (*self.MEMBERS[1:], "/site/node4"):
             self._join(process)
 
-    def add_site(self, process: str) -> None:
+    def add_site(self, process: str, services: str = "sector,filesystem") -> None:
         self.btrpc("mkdir", Path(process).parent)
-        self._join(process)
+        self._join(process, services=services)
 
     def copy_profile(self, target: Path) -> None:
         """The profile names the leader first, so that the client notices its loss, and no process of /site."""

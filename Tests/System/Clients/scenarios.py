@@ -645,6 +645,28 @@ def messages_reach_the_nearest_host(scene: Scene, client: Driver) -> None:
 
 
 @scenario(ReplicatedDomain, needs_library=True)
+def nearest_skips_a_storage_only_site(scene: Scene, client: Driver) -> None:
+    site, message = f"{scene.directory}/rented", {"service": scene.service, "nearest": True}
+    scene.domain.add_site(f"{site}/disk-{scene.service}", services="sector")
+    client.start("call", f"{site}/work", text="none", **message).fails("NO_SUCH_SERVICE")
+    host = scene.host(client)
+    for caller in [client, scene.guest()]:
+        # The later calls start with a remembered route to the site.
+        for scope in [f"{site}/work", site, f"{site}/work"]:
+            expect_equal(caller.do("call", scope, text="call", **message), "call")
+        caller.do("send", f"{site}/work", text="send", **message)
+    expect_equal(sorted(host.events("handled", 9)), ["call"] * 6 + ["ready"] + ["send"] * 2)
+
+
+@scenario(ReplicatedDomain, needs_library=True)
+def nearest_skips_a_stopped_site(scene: Scene, client: Driver) -> None:
+    scope, message = scene.site_directory(), {"service": scene.service, "nearest": True}
+    scene.host(client)
+    with scene.domain.stopped("/site/node4"):
+        expect_equal(client.do("call", scope, text="far", **message), "far")
+
+
+@scenario(ReplicatedDomain, needs_library=True)
 def messages_reach_all_hosts_once(scene: Scene, client: Driver) -> None:
     def outcomes(op: str, text: str) -> list[str]:
         return [outcome for _, outcome in client.do(op, "/", service=scene.service, text=text)]

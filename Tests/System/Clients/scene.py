@@ -41,14 +41,18 @@ class Scene(contextlib.ExitStack):
         self.domain.btrpc("mkdir", "/site" + self.directory)
         return "/site" + self.directory
 
-    def guest_of_private_site(self) -> Driver:
-        """Closes /site, and starts a driver for a new user, whose profile names no process of the site."""
+    def guest(self) -> Driver:
+        """Starts a driver for a new user, whose profile names no process of a site."""
         self.profile = self.folder / "guest"
         self.domain.btrpc("user", "add", f"/guest-{self.service}", "--create-profile", self.profile)
         name_processes(self.profile, {member: self.domain.address(member) for member in self.domain.MEMBERS})
+        return self.connect()
+
+    def guest_of_private_site(self) -> Driver:
+        """Closes /site, and starts a driver for a guest."""
         self.domain.btrpc("chmod", "700", "/site")
         self.callback(self.domain.btrpc, "chmod", "755", "/site")
-        return self.connect()
+        return self.guest()
 
     def source(self, size: int) -> tuple[str, bytes]:
         """Creates a local file, and returns its path and content."""

@@ -234,8 +234,16 @@ extension Client {
     finder.timeout = self.sendTimeout(timeout.map { $0 + Self.timeoutMargin })
     // Processes that could not be reached. One of them may host the service.
     var missed: [FoundProcess] = []
+    // Why a directory on the way could not be searched.
+    var outage: BlocktreeError?
     for _ in 0..<Self.serviceSearchDirectoriesMax {
-      let found = try await finder.nodes(kind, of: next)
+      let found: FoundProcesses
+      do { found = try await finder.nodes(kind, of: next) } catch let error as BlocktreeError where kind == .nearest {
+        guard let above = error.unreachableDirectory(onWayTo: next)?.parent else { throw error }
+        if !error.isKeylessNode { outage = error }
+        next = above.description
+        continue
+      }
       guard let directory = found.directory else { break }
       if kind == .contained { try found.requireNodeWithKeys() }
       var candidates: NodeCandidates = NodeCandidates(found.processes, self)
@@ -259,6 +267,7 @@ extension Client {
       throw BlocktreeError(
         code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(last.path)", retry: .elsewhere)
     }
+    if let outage { throw outage }
     throw BlocktreeError(
       code: .notFound, reason: .noSuchService, message: "nobody hosts the service \(service) there",
       metadata: ["scope": scope])
@@ -571,6 +580,14 @@ extension NodeConnection {
 }
 
 extension BlocktreeError {
+  /// The directory at or above a path whose nodes were all unreachable or refused, if that has caused this error.
+  fileprivate func unreachableDirectory(onWayTo path: String) -> TreePath? {
+    guard self.reason == .peerUnreachable || self.reason == .nodeRefused, let name = self.metadata["directory"],
+      let directory = try? TreePath(parsing: name), let path = try? TreePath(parsing: path)
+    else { return nil }
+    return directory.isSameOrAncestor(of: path) ? directory : nil
+  }
+
   static func unreachable(node: String, cause: String? = nil) -> BlocktreeError {
     BlocktreeError(
       code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(node)" + (cause.map { ": \($0)" } ?? ""),

@@ -241,6 +241,8 @@ extension Client {
       $0.kind = query.kind == .contained ? .contained : .nearest
     }
     let scope = search.original
+    // For a message, storage-only nodes are as good as unreachable: the cluster above may name a gateway.
+    let needsKeys: Bool = query.kind == .nearest && query.service == nil
     return try await self.core.performRouted(
       &search, .queries, timeout: self.timeout, isMutation: false, observe: { query.note($0) }
     ) { attempt in
@@ -253,13 +255,22 @@ extension Client {
             try await connection.requireInDirectory(scope, self.core.shared.trust, options)
             try await self.core.shared.trust.require(.confidential([scope]), at: connection)
           }
-          return try await connection.discovery.find(request, options: options)
+          do { return try await connection.discovery.find(request, options: options) } catch {
+            // A storage-only node cannot check permissions, so waiting for it does not help.
+            if needsKeys, try BlocktreeError(thrown: error).reason == .notServing {
+              try await self.core.shared.trust.require(.confidential([]), at: connection)
+            }
+            throw error
+          }
         }
       } catch let error as BlocktreeError
         where query.endsIfNotServing && (error.reason == .notServing || error.isKeylessNode)
         && !attempt.clusterCallState.isUnreachable
       {
         throw DeclinedQuery(cluster: attempt.cluster)
+      } catch let error as BlocktreeError where needsKeys && error.isKeylessNode {
+        attempt.clusterCallState.isUnreachable = true
+        throw error
       }
       switch response.answer {
       case .found(let answer):

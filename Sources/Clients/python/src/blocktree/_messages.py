@@ -92,6 +92,17 @@ def no_such_service(service: str, directory: str) -> Error:
     )
 
 
+def ask(connection: Connection, request: discovery.FindRequest, timeout: float) -> discovery.FindResponse:
+    """Calls `Find` for a message."""
+    try:
+        return connection.call(FIND)(request, timeout=timeout)
+    except grpc.RpcError as cause:
+        # A storage-only node cannot check permissions, so waiting for it does not help.
+        if from_call(cause).reason == "NOT_SERVING":
+            connection.require(timeout=timeout)
+        raise
+
+
 async def awaited(answer: Awaitable[Data | None]) -> Data | None:
     return await answer
 
@@ -141,7 +152,7 @@ class Services:
         request = discovery.FindRequest(scope=directory, kind=discovery.FIND_KIND_CONTAINED)
 
         def send(connection: Connection, _: str, __: OperationId | None, left: float) -> discovery.FoundProcesses:
-            answer = connection.call(FIND)(request, timeout=left)
+            answer = ask(connection, request, left)
             if answer.HasField("redirect"):
                 raise Redirected(Redirect.from_message(answer.redirect))
             return answer.found
@@ -210,29 +221,43 @@ class Services:
     def call_nearest(self, scope: str, method: Method, request: Any, timeout: float) -> Any:
         """Tries the directories with processes at or above a path, the closest first, until one hosts the service."""
         failure = no_such_service(request.service, f"or above {scope}")
-        while directory := self._nearest_directory(scope):
+        while True:
+            directory, outage = self._nearest_directory(scope)
+            if not directory:
+                break
             request.scope = directory
-            try:
-                return self.call(directory, method, request, timeout)
-            except Error as error:
-                if error._is_unreachable:
-                    failure = error
-                elif error.reason != "NO_SUCH_SERVICE":
-                    raise
+            if outage is None:
+                try:
+                    return self.call(directory, method, request, timeout)
+                except Error as error:
+                    if error._is_unreachable:
+                        outage = error
+                    elif error.reason != "NO_SUCH_SERVICE":
+                        raise
+            if outage and outage.metadata.get("cause") != "keyless":
+                failure = outage
             if directory == "/":
                 break
             scope = parent(directory)
         raise failure
 
-    def _nearest_directory(self, scope: str) -> str:
-        """The closest directory at or above a path that has processes; "" if there is none."""
+    def _nearest_directory(self, scope: str) -> tuple[str, Error | None]:
+        """The closest directory at or above a path that has processes; "" if there is none.
+
+        If the search ends at a site whose nodes are unreachable or storage-only, returns that site and the error.
+        """
         request = discovery.FindRequest(scope=scope, kind=discovery.FIND_KIND_NEAREST)
         named: list[str] = []
+        asked: list[str] = [self._router.cluster(scope).directory]
+
+        def deepest(names: list[str]) -> str:
+            return max((name for name in names if name and is_within(scope, name)), key=depth, default="")
 
         def send(connection: Connection, _: str, __: OperationId | None, left: float) -> None:
-            answer = connection.call(FIND)(request, timeout=left)
+            answer = ask(connection, request, left)
             named.extend([answer.found.directory, answer.redirect.nearest_above.directory])
             if answer.HasField("redirect"):
+                asked.append(answer.redirect.directory)
                 raise Redirected(Redirect.from_message(answer.redirect))
 
         try:
@@ -242,10 +267,10 @@ class Services:
                 raise
             named.append(directory)
         except Error as error:
-            if error.metadata.get("cause") != "keyless":
+            if not error._is_unreachable or error._is_outdated or deepest(asked) in ("", "/"):
                 raise
-            named.append(self._router.cluster(scope).directory)  # The search continues above it.
-        return max((name for name in named if name and is_within(scope, name)), key=depth, default="")
+            return deepest(asked), error
+        return deepest(named), None
 
     @staticmethod
     def _is_elsewhere(process: Process, error: Error) -> bool:
