@@ -7,6 +7,7 @@ import SwiftProtobuf
 import TestClusters
 import TestDomains
 import Testing
+import Transport
 import Trust
 
 @testable import Filesystem
@@ -52,6 +53,43 @@ struct DefaultTrashTests {
       try await sender.send(change.replacing("#", with: "permanent: true"))
       #expect(try await self.trash(sender).isEmpty)
     }
+  }
+
+  @Test("Without the parent cluster, only a permanent request empties a file in a site's top directory")
+  func parentUnreachable() async throws {
+    let keepFiles: (Filesystem) async throws -> Void = { filesystem in
+      var change = AttributeChange()
+      change.trash = try TrashRule(keptSeconds: 86_400)
+      _ = try await filesystem.setAttributes(path("/site"), follow: true, change, filesystem.asOwner)
+    }
+    try await DelegatedSite.with(before: keepFiles) { site in
+      let session = try await site.siteFilesystem.openSession(owner: path("/owner"))
+      let sender = RequestSender(process: .init(site.siteFilesystem), session: session, abandonment: CallAbandonment())
+      var failure: (any Error)?
+      do { try await self.emptyFilesDuringOutage(of: site.rootGate, sender) } catch { failure = error }
+      await sender.process.end()
+      if let failure { throw failure }
+    }
+  }
+
+  private func emptyFilesDuringOutage(of parent: Gate, _ sender: RequestSender) async throws {
+    for file in ["/site/kept", "/site/scratch"] { try await sender.filesystem.put(file, Self.former) }
+    // Reading a file caches its name.
+    for file in ["/site/kept", "/site/scratch"] { _ = try await sender.filesystem.get(file) }
+    let plain = "truncate { path: '/site/kept' is_first_attempt: true ID }"
+    parent.cutOff()
+    await #expect(throws: FilesystemError.parentUnreachable) { try await sender.send(plain) }
+    #expect(try await sender.filesystem.get("/site/kept") == Self.former)
+    try await sender.send("truncate { path: '/site/scratch' permanent: true is_first_attempt: true ID }", id: 2)
+    #expect(try await sender.filesystem.get("/site/scratch").isEmpty)
+
+    parent.open()
+    try await sender.send(plain, id: 3)
+    #expect(try await sender.filesystem.get("/site/kept").isEmpty)
+    let items = try await self.trash(of: "/site", sender)
+    #expect(items.count == 1)
+    let item = try #require(items.first)
+    #expect(try await sender.filesystem.get("/site/\(item)") == Self.former)
   }
 
   @Test("A copy keeps the file that it replaces, unless it is permanent", arguments: [false, true])
