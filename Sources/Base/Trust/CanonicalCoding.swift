@@ -45,8 +45,9 @@ package struct CanonicalReader {
   package init(_ bytes: [UInt8], label: String) throws(TrustError) {
     self.rest = bytes[...]
     guard let first = self.rest.popFirst() else { throw .malformed }
-    guard first == CanonicalWriter.version else { throw .unknownVersion }
+    // Without the label, the first byte is no version.
     guard try self.bytes(countMax: 64).elementsEqual(label.utf8) else { throw .malformed }
+    guard first == CanonicalWriter.version else { throw .unknownVersion }
   }
 
   package mutating func integer<Value: FixedWidthInteger & UnsignedInteger>(
