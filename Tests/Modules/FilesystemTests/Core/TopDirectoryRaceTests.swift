@@ -43,14 +43,17 @@ struct TopDirectoryRaceTests {
     }
   }
 
-  @Test("A node with outdated names changes nothing in the trash while the parent is unreachable")
-  func outage() async throws {
+  @Test("A node with outdated names changes no removed file while the parent is unreachable", arguments: [false, true])
+  func outage(isInTrash: Bool) async throws {
     try await DelegatedSite.with { site in
       let (one, other) = (site.siteFilesystem, try await site.anotherSiteFilesystem())
-      try await other.put("/site/f", [1])
+      // A shorter file would count as a lock file, which skips the trash.
+      try await other.put("/site/f", [UInt8](repeating: 1, count: 20))
       #expect(try await one.names("/site").contains("f"))
-      try await other.put("/site/new", [2])
-      _ = try await other.rename(path("/site/new"), to: path("/site/f"), noReplace: false, Self.keeping)
+      let item = try await other.remove(
+        path("/site/f"), expecting: .any, keeping: isInTrash ? .filesAndEmptyDirectories : .nothing, Self.keeping)
+      #expect((item != nil) == isInTrash)
+      try await other.put("/site/f", [2])
       site.rootGate.cutOff()
       await #expect(throws: FilesystemError.parentUnreachable) {
         try await one.write([7], to: path("/site/f"), at: nil, one.asOwner)

@@ -450,9 +450,11 @@ extension Filesystem {
 
   /// Call this when the inode of an entry does not exist. Throws `dataLoss` if the entry still does.
   func requireEntryRemoved(_ entry: DirectoryEntry, from parent: InodeState) async throws(FilesystemError) {
-    guard let present = try await self.newestEntry(entry.name, in: parent)?.entry, present.fileID == entry.fileID
-    else { return }
-    throw .dataLoss(entry.fileID, .missing)
+    let present: DirectoryEntry?
+    do throws(FilesystemError) { present = try await self.newestEntry(entry.name, in: parent)?.entry } catch {
+      throw self.convertToParentUnreachable(error, about: [parent])
+    }
+    if present?.fileID == entry.fileID { throw .dataLoss(entry.fileID, .missing) }
   }
 
   /// The target of a symbolic link; nil when the link was removed.
