@@ -125,7 +125,8 @@ struct ChangedElsewhereTests {
     try await Mounted.run { mount in
       for failing in [Self.open, .getattr(nil)] {
         try await Self.save("first", in: mount)
-        var node = try await Self.lookUp(mount).node
+        // A lookup by the same thread would answer the request for attributes.
+        var node = try await mount.entry(.lookup(name: "f")).node
         try await Self.save("second", in: mount)
         #expect(await mount.ask(failing, in: node, by: 5) == .failed(ESTALE))
         // The kernel checks its cached name first, and then looks it up anew.

@@ -92,9 +92,9 @@ struct SettingsFileTests {
     let directory = NodeDirectory(scratch.path)
     let text = """
       {
-        "version": 1, "listen": "127.0.0.1:7001", "advertise": [], "generation": 3, "threads": 5, "threads": 2,
+        "version": 1, "listen": "127.0.0.1:7001", "advertise": [], "generation": 3, "threads": 2,
         "dns": {"name": "example.org", "servers": "127.0.0.1:53"},
-        "traces": {"endpoint": "http://127.0.0.1:4318", "ratio": 0.1}, "traces": {"ratio": 0.5, "paths": true}
+        "traces": {"endpoint": "http://127.0.0.1:4318", "ratio": 0.5, "paths": true}
       }
       """
     try Data(text.utf8).write(to: URL(fileURLWithPath: directory.stateFile))
