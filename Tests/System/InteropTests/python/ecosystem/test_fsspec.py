@@ -109,7 +109,7 @@ def test_a_key_stands_for_a_content(bt, path):
 def test_a_closed_directory_is_not_empty(bt, folder, path, monkeypatch, tmp_path):
     def refusing(original):
         def listing(directory, **options):
-            if directory.endswith("closed"):
+            if getattr(directory, "path", directory).endswith("closed"):
                 raise blocktree.PermissionDenied("closed", grpc.StatusCode.PERMISSION_DENIED)
             return original(directory, **options)
 
@@ -117,7 +117,7 @@ def test_a_closed_directory_is_not_empty(bt, folder, path, monkeypatch, tmp_path
 
     bt.mkdir(f"{folder}/a/closed")
     (tmp_path / "closed").mkdir()
-    monkeypatch.setattr(bt.domain, "list", refusing(bt.domain.list))
+    monkeypatch.setattr(bt.domain._files, "List", refusing(bt.domain._files.List))
     monkeypatch.setattr(os, "listdir", refusing(os.listdir))
     for action in [
         bt.find,
