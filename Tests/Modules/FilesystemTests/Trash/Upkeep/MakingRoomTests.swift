@@ -19,6 +19,7 @@ struct MakingRoomTests {
   private struct Home {
     let group: SectorCluster
     let filesystem: Filesystem
+    let domain: InProcessDomain
 
     static func with(limit: UInt64, _ body: (Home) async throws -> Void) async throws {
       try await InProcessDomain.with { domain in
@@ -30,9 +31,18 @@ struct MakingRoomTests {
           _ = try await filesystem.setAttributes(path("/home"), follow: true, change, filesystem.asOwner)
           try await group.quotas.setQuota(below: directory.fileID, path: path("/home"), limit: limit * 4_096)
           while group.store.hasUncountedQuotas { try await group.quotas.countNextInodesForQuotas() }
-          try await body(Home(group: group, filesystem: filesystem))
+          try await body(Home(group: group, filesystem: filesystem, domain: domain))
         }
       }
+    }
+
+    /// The same directory through another filesystem service.
+    func atOtherNode() async throws -> Home {
+      Home(group: self.group, filesystem: try await self.domain.filesystem(self.group), domain: self.domain)
+    }
+
+    func move(_ from: String, to: String) async throws {
+      _ = try await self.filesystem.rename(path(from), to: path(to), noReplace: true, self.filesystem.asOwner)
     }
 
     static func bytes(_ size: Int) -> [UInt8] { [UInt8](repeating: 5, count: size * 4_096) }
@@ -513,6 +523,61 @@ struct MakingRoomTests {
     }
   }
 
+  @Test("An item that another node has added since the search goes before a newer one", arguments: ["file", "folder"])
+  func addedElsewhere(name: String) async throws {
+    try await Home.with(limit: 3) { home in
+      try await home.addItem("first", 1, by: Self.ann)
+      try await home.put("newer", 1, by: Self.ann)
+      if name == "file" {
+        try await home.put(name, 1, by: Self.ann)
+      } else {
+        try await home.filesystem.makeDirectory("/home/\(name)", mode: 0o777, as: Self.ann)
+      }
+      try await home.save("one", by: Self.bob)
+      try await home.atOtherNode().discard(name, by: Self.ann)
+      // Removal times are in milliseconds.
+      try await Task.sleep(for: .milliseconds(2))
+      try await home.discard("newer", by: Self.ann)
+      try await home.save("two", by: Self.bob)
+      #expect(try await home.items() == ["newer"])
+      #expect(home.searchCount == 1)
+    }
+  }
+
+  @Test("The oldest version goes first, even if its file was renamed since the search", arguments: [false, true])
+  func renamedFile(isAtOtherNode: Bool) async throws {
+    try await Home.with(limit: 4) { home in
+      try await home.addItem("first", 1, by: Self.ann)
+      for _ in 0..<2 { try await home.save("draft", by: Self.ann) }
+      try await home.addItem("newer", 1, by: Self.ann)
+      try await home.save("one", by: Self.bob)
+      try await (isAtOtherNode ? home.atOtherNode() : home).move("/home/draft", to: "/home/final")
+      #expect(try await home.items() == ["final", "newer"])
+      try await home.save("two", by: Self.bob)
+      #expect(try await home.items() == ["newer"])
+    }
+  }
+
+  @Test("An old item goes first after it has entered the quota, but not while it is outside", arguments: [false, true])
+  func movedIntoQuota(entersQuota: Bool) async throws {
+    try await Home.with(limit: 4) { home in
+      try await home.filesystem.makeDirectory("/away")
+      try await home.filesystem.makeDirectory("/home/tree", mode: 0o777, as: Self.ann)
+      try await home.addItem("tree/old", 1, by: Self.ann)
+      try await home.move("/home/tree", to: "/away/tree")
+      for name in ["first", "newer"] { try await home.addItem(name, 1, by: Self.ann) }
+      try await home.put("filler", 2, by: Self.ann)
+      try await home.save("one", by: Self.bob)
+      let tree = entersQuota ? "/home/tree" : "/away/renamed"
+      if entersQuota { try await home.filesystem.remove("/home/filler") }
+      try await home.atOtherNode().move("/away/tree", to: tree)
+      try await home.save("two", by: Self.bob)
+      #expect(try await home.items() == (entersQuota ? ["newer"] : []))
+      #expect(try await home.items(in: tree) == (entersQuota ? [] : ["old"]))
+      #expect(home.searchCount == 1)
+    }
+  }
+
   @Test("A kept candidate is not deleted after it was restored, or out of a deleted folder")
   func changedCandidates() async throws {
     try await Home.with(limit: 6) { home in
@@ -539,7 +604,7 @@ struct MakingRoomTests {
       try await home.put("log", 1, by: Self.bob)
       try await home.put("film", 1, by: Self.bob)
       #expect(try await home.append(1))
-      // The candidates lack this item, as they would if another node had made it.
+      // The candidates lack this item, because it is not frozen.
       let name = TrashName(try PathComponent("film"), removed: 1, keptSeconds: 9, mark: 6_000_000)
       let directory = try await home.directory("/home")
       var edit = Edit(home.filesystem, caller: Self.bob.caller)

@@ -19,6 +19,7 @@ struct EvictionCandidates: Sendable {
 
   /// Adds an item during a search. Call ``finishSearch()`` after the last one.
   mutating func collect(_ item: TrashItemLocation) {
+    guard item.removalTime <= self.horizon ?? .max else { return }
     self.items.append(item)
     if self.items.count >= 2 * Self.countMax { self.finishSearch() }
   }

@@ -23,7 +23,7 @@ struct EvictionExaminer: Sendable {
 
   enum Outcome: Sendable {
     case present(Item, Contents)
-    /// Its directory was renamed or removed.
+    /// It was renamed or moved, or its directory was renamed or removed.
     case moved
     /// This write must spare it, but the writer's next one may take it.
     case protected
@@ -62,7 +62,10 @@ struct EvictionExaminer: Sendable {
     guard let directory = self.lastDirectory else { return .moved }
     guard let entry = try await self.filesystem.newestEntry(location.name, in: directory.state)?.entry,
       entry.fileID == location.file
-    else { return .unusable }
+    else {
+      let links: LinksPart? = try await self.filesystem.newestRecord(location.file)?.links.part
+      return links?.isFrozen == true && links?.count == 1 ? .moved : .unusable
+    }
     var contents: Contents = Contents(isDeletable: writer != nil && (checksRights || dependsOnRights))
     guard try await self.collect(entry, in: directory, into: &contents) else {
       return contents.isProtected ? .protected : .now < self.deadline ? .unusable : .late

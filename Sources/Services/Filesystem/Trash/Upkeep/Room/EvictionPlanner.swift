@@ -76,14 +76,15 @@ struct EvictionPlanner: Sendable {
     let key: RoomSearches.Key = RoomSearches.Key(
       generation: self.maker.generation, writer: self.request.writer, spaces: Set(self.whole.missing.keys))
     let (start, reach): (ContinuousClock.Instant, RoomRequest.Reach) = (.now, self.request.reach)
-    if var found = self.searches.take(key) {
+    if var found = try await self.takeUpdatedResult(for: key) {
       defer { self.searches.keep(found, for: key) }
       if let steps = try await self.choose(from: &found, isKept: true, piece: piece) { return steps }
       if self.request.isOptional, found.candidates[reach]?.isComplete == true { return nil }
     }
     if self.searches.hasFailed(key, reach, self.whole) { return nil }
     var search: EvictionSearch = EvictionSearch(self.maker, for: self.whole, writer: self.request.writer)
-    var found: RoomSearches.Found = try await self.searches.search { () async throws(FilesystemError) in
+    let logIndex: UInt64? = self.maker.replica?.changeFeed.lastIndex
+    var found: RoomSearches.Found = try await self.searches.search(at: logIndex) { () async throws(FilesystemError) in
       try await search.run()
     }
     self.failure = search.failure
@@ -92,6 +93,18 @@ struct EvictionPlanner: Sendable {
     if let failure { throw failure }
     if !self.hasSkippedProtectedItem { self.searches.noteFailure(key, reach, self.whole, after: .now - start) }
     return nil
+  }
+
+  /// The result of an earlier search, with the changes that the log shows since then. Nil if a new search is needed.
+  private func takeUpdatedResult(for key: RoomSearches.Key) async throws(FilesystemError) -> RoomSearches.Found? {
+    guard var found = self.searches.take(key) else { return nil }
+    guard let member = self.maker.replica, let logIndex = found.logIndex else { return found }
+    var search: EvictionSearch = EvictionSearch(self.maker, for: self.whole, writer: self.request.writer)
+    guard let changes = try? await TrashChanges(in: member, after: logIndex, except: found.addedFiles),
+      let candidates = try await search.update(found.candidates, after: changes)
+    else { return nil }
+    (found.candidates, found.logIndex) = (candidates, changes.logIndex)
+    return found
   }
 
   /// Counts the items that would reduce the shortage. Searches anew, and leaves nothing behind for other plans.

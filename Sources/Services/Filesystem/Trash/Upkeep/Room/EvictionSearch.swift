@@ -29,38 +29,97 @@ struct EvictionSearch: Sendable {
 
   /// The items that were found in time. One search serves all reaches, because a mount alternates between them.
   mutating func run() async throws(FilesystemError) -> [RoomRequest.Reach: EvictionCandidates] {
-    var roots: Set<[PathComponent]> = []
-    for space in self.shortage.missing.keys { roots.insert(await self.root(of: space)) }
-    for root in roots where !roots.contains(where: { $0 != root && root.starts(with: $0) }) {
+    for root in await self.roots() {
       guard let directory = try await VisitedDirectory.at(root, for: self.writer, in: self.filesystem) else { continue }
       try await self.search(directory)
     }
+    return try await self.finish()
+  }
+
+  /// Adds the items that have changed to the result of an earlier search. Nil if some of them may be missing.
+  mutating func update(_ earlier: [RoomRequest.Reach: EvictionCandidates], after changes: TrashChanges)
+    async throws(FilesystemError) -> [RoomRequest.Reach: EvictionCandidates]?
+  {
+    if changes.files.isEmpty { return earlier }
+    self.candidates = earlier
+    let roots: [[PathComponent]] = await self.roots()
+    for (parent, files) in changes.files where !self.isLate {
+      try await WalkStep.begin()
+      do {
+        if let directory = try await self.directory(parent, below: roots) {
+          try await self.search(directory, only: files)
+        }
+      } catch {
+        self.skip(after: error)
+      }
+    }
+    return self.isLate || self.failure != nil ? nil : try await self.finish()
+  }
+
+  private mutating func finish() async throws(FilesystemError) -> [RoomRequest.Reach: EvictionCandidates] {
     // Later writes use the result, so a cancelled search must not return one.
     try await WalkStep.begin()
     for reach in RoomRequest.Reach.allCases { self.candidates[reach]?.finishSearch() }
     return self.candidates
   }
 
-  /// The path below the home of a directory that contains this node's items in a space. A quota can be above the home.
-  private func root(of space: Shortage.Space) async -> [PathComponent] {
-    let core: Filesystem = self.filesystem
-    var path: TreePath = core.topDirectory(of: self.generation)?.path ?? core.home.path
-    if case .quota(.directory(let inode)) = space,
-      case let directory = FileID(generation: self.generation, inode: InodeNumber(inode)),
-      let parent = try? await core.newestRecord(directory)?.links.part.parents.first,
-      let limited = try? await core.currentPathBelowHome(of: directory, in: parent)
-    {
-      path = limited
+  /// The directories in which the search begins. None contains another.
+  private func roots() async -> [[PathComponent]] {
+    var roots: Set<[PathComponent]> = []
+    for space in self.shortage.missing.keys { roots.insert(await self.root(of: space)) }
+    return roots.filter { root in !roots.contains { $0 != root && root.starts(with: $0) } }
+  }
+
+  /// Nil if a search from these roots would not visit the directory.
+  private func directory(_ file: FileID, below roots: [[PathComponent]]) async throws(FilesystemError)
+    -> VisitedDirectory?
+  {
+    guard let names = try await self.names(of: file), let root = roots.first(where: { names.starts(with: $0) })
+    else { return nil }
+    var found: VisitedDirectory? = try await VisitedDirectory.at(root, for: self.writer, in: self.filesystem)
+    for name in names.dropFirst(root.count) {
+      guard !name.isInTrash, let parent = found,
+        let entry = try await self.filesystem.recordAndEntry(for: name, in: parent.state)?.entry,
+        entry.fileID.generation == self.generation
+      else { return nil }
+      found = try await self.subdirectory(entry, of: parent)
     }
+    return found
+  }
+
+  /// The path of a directory below the home; nil if it is elsewhere, or was deleted.
+  private func names(of directory: FileID) async throws(FilesystemError) -> [PathComponent]? {
+    let core: Filesystem = self.filesystem
+    if directory == core.home.fileID { return [] }
+    guard let parent = try await core.newestRecord(directory)?.links.part.parents.first,
+      let path = try await core.currentPathBelowHome(of: directory, in: parent)
+    else { return nil }
     return Array(path.components.dropFirst(core.home.path.components.count))
   }
 
-  private mutating func search(_ directory: VisitedDirectory) async throws(FilesystemError) {
+  /// The path below the home of a directory that contains this node's items in a space. A quota can be above the home.
+  private func root(of space: Shortage.Space) async -> [PathComponent] {
+    let core: Filesystem = self.filesystem
+    if case .quota(.directory(let inode)) = space,
+      let names = try? await self.names(of: FileID(generation: self.generation, inode: InodeNumber(inode)))
+    {
+      return names
+    }
+    let path: TreePath = core.topDirectory(of: self.generation)?.path ?? core.home.path
+    return Array(path.components.dropFirst(core.home.path.components.count))
+  }
+
+  /// - Parameter files: the entries to consider in this directory itself; nil for all.
+  private mutating func search(_ directory: VisitedDirectory, only files: Set<FileID>? = nil)
+    async throws(FilesystemError)
+  {
     guard directory.names.count < Self.depthMax else { return }
     if directory.isStale { return try await self.searchBelow(staleHome: directory) }
     var scan: DirectoryScan = DirectoryScan(directory.state)
     while let page = try await self.filesystem.nextPage(of: &scan) {
-      let entries: [DirectoryEntry] = page.entries.filter { $0.fileID.generation == self.generation }
+      let entries: [DirectoryEntry] = page.entries.filter {
+        $0.fileID.generation == self.generation && files?.contains($0.fileID) != false
+      }
       let items: [DirectoryEntry] = entries.filter { $0.name.isInTrash && $0.type != .credential }
       for start in stride(from: 0, to: items.count, by: EntryBatch.entryCountMax) where .now < self.deadline {
         try await WalkStep.begin()
@@ -88,7 +147,11 @@ struct EvictionSearch: Sendable {
   {
     for entry in entries where entry.type == .directory && !entry.name.isInTrash && .now < self.deadline {
       try await WalkStep.begin()
-      do { try await self.enter(entry, from: directory) } catch { self.skip(after: error) }
+      do {
+        if let inner = try await self.subdirectory(entry, of: directory) { try await self.search(inner) }
+      } catch {
+        self.skip(after: error)
+      }
     }
   }
 
@@ -97,18 +160,21 @@ struct EvictionSearch: Sendable {
     if !error.rulesOutDeleting { self.failure = self.failure ?? error }
   }
 
-  private mutating func enter(_ entry: DirectoryEntry, from parent: VisitedDirectory) async throws(FilesystemError) {
+  /// Nil if the search must not enter the directory.
+  private func subdirectory(_ entry: DirectoryEntry, of parent: VisitedDirectory) async throws(FilesystemError)
+    -> VisitedDirectory?
+  {
     guard try await !StagingMark.isStagingDirectory(entry, in: self.filesystem),
       let directory = try await parent.enter(entry, in: self.filesystem)
-    else { return }
+    else { return nil }
     if directory.attributes.servedByGeneration != nil {
-      guard let path = try? TreePath(self.filesystem.home.path.components + directory.names) else { return }
+      guard let path = try? TreePath(self.filesystem.home.path.components + directory.names) else { return nil }
       let nodes: [KnownProcess] = await self.filesystem.processes(in: path, entry.fileID)
       if nodes.contains(where: { $0.services.contains(.filesystem) }) {
-        guard await self.filesystem.gatewayFallback.isNeeded(at: entry.fileID, nodes: nodes) else { return }
+        guard await self.filesystem.gatewayFallback.isNeeded(at: entry.fileID, nodes: nodes) else { return nil }
       }
     }
-    try await self.search(directory)
+    return directory
   }
 
   private mutating func collect(_ entry: DirectoryEntry, _ known: InodeRecord?, in directory: VisitedDirectory)

@@ -19,6 +19,10 @@ final class RoomSearches: Sendable {
   /// The result of a search.
   struct Found: Sendable {
     var candidates: [RoomRequest.Reach: EvictionCandidates]
+    /// The last log entry that the candidates account for; nil if this node is not a member of the cluster.
+    var logIndex: UInt64?
+    /// This node's new items that were added to the candidates last.
+    fileprivate(set) var addedFiles: Set<FileID> = []
     fileprivate let expiry: ContinuousClock.Instant
     /// How many of this node's new items the candidates account for.
     fileprivate var newItemCount: Int
@@ -55,7 +59,7 @@ final class RoomSearches: Sendable {
     case questions(TreePath?)
   }
 
-  /// Until a result expires, a write can miss items that another node has moved to the trash.
+  /// Until a result expires, a node without the cluster's log can miss new items of other nodes, and moved ones.
   private static let resultLifetimeMin: Duration = .seconds(60)
   /// How long the result of a slow search is kept, as a multiple of the time that the search has taken.
   private static let resultLifetimeToSearchRatio: Int = 20
@@ -83,14 +87,15 @@ final class RoomSearches: Sendable {
 
   // MARK: Results
 
+  /// - Parameter logIndex: the last log entry that this node has applied.
   func search(
-    _ body: () async throws(FilesystemError) -> [RoomRequest.Reach: EvictionCandidates]
+    at logIndex: UInt64?, _ body: () async throws(FilesystemError) -> [RoomRequest.Reach: EvictionCandidates]
   ) async throws(FilesystemError) -> Found {
     self.searchCount.add(1, ordering: .relaxed)
     let (start, newItemCount): (ContinuousClock.Instant, Int) = (.now, self.kept.withLock { $0.newItemCount })
     let candidates: [RoomRequest.Reach: EvictionCandidates] = try await body()
     let lifetime: Duration = max(Self.resultLifetimeMin, (.now - start) * Self.resultLifetimeToSearchRatio)
-    return Found(candidates: candidates, expiry: .now + lifetime, newItemCount: newItemCount)
+    return Found(candidates: candidates, logIndex: logIndex, expiry: .now + lifetime, newItemCount: newItemCount)
   }
 
   /// Removes the result of an earlier search; nil if there is none, or if it is outdated.
@@ -105,6 +110,7 @@ final class RoomSearches: Sendable {
       for reach in RoomRequest.Reach.allCases where reach != .nothing {
         for item in kept.newItems.suffix(count) { found.candidates[reach, default: EvictionCandidates()].insert(item) }
       }
+      found.addedFiles = Set(kept.newItems.suffix(count).map(\.file))
       found.newItemCount = kept.newItemCount
       return found
     }
