@@ -45,7 +45,10 @@ package struct DiscoveryServiceHandler: Blocktree_V1_DiscoveryService.SimpleServ
       path, by: context.caller
     ).message
     if case .credential? = response.answer, context.caller.credential?.kind != .process {
-      (response.credential.hasFormerUser_p, response.credential.formerKeyIds) = (false, [])
+      response.credential.formerKeyIds = []
+      if response.credential.hasFormerUser_p, (try? await self.responder.requireOperator(context.caller)) == nil {
+        response.credential.hasFormerUser_p = false
+      }
     }
     return response
   }

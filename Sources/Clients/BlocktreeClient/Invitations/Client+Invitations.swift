@@ -97,6 +97,14 @@ extension Client {
     if let directory = (try? TreePath(parsing: path))?.parent, !directory.isRoot {
       _ = try await self.stat("\(directory)")
     }
+    // Only operators get this answer. The node checks the path again when the other side joins.
+    if case .user = terms.kind, terms.device == nil, !terms.replaces,
+      (try? await self.credentialAnswer(at: path))?.hasFormerUser_p == true
+    {
+      throw BlocktreeError(
+        code: .failedPrecondition, reason: .formerPrincipal, message: "This path belonged to a removed user.",
+        metadata: ["path": path])
+    }
     return path
   }
 }
