@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import Sectors
 internal import Trust
 
 // A request can name a file by its id, wherever the file is now. Permissions still depend on the path that leads there.
@@ -239,15 +240,26 @@ extension Filesystem {
     }
     var (names, directory) = (self.home.path.components, self.homeDirectory)
     for next in chain.dropLast().reversed() {
-      guard directory.type == .directory,
-        let entries = try await self.newestEntries(in: directory, where: { $0.fileID == next }),
-        // Prefer a name outside the trash.
-        let entry = entries.first(where: { !$0.name.isInTrash }) ?? entries.first
-      else { return nil }
+      guard directory.type == .directory, let entry = try await self.entry(of: next, in: directory) else { return nil }
       names.append(entry.name)
       directory = try await self.state(of: entry)
     }
     return TreePath(found: names)
+  }
+
+  /// An entry of a file in a directory, outside the trash if possible. Below a site's top directory, this also works
+  /// while the parent cluster cannot be reached.
+  private func entry(of file: FileID, in directory: InodeState) async throws(FilesystemError) -> DirectoryEntry? {
+    let entries: [DirectoryEntry]?
+    do throws(FilesystemError) {
+      entries = try await self.newestEntries(in: directory, where: { $0.fileID == file })
+    } catch {
+      guard case .sector(.unreachable) = error, self.isHomeStoredElsewhere(directory.fileID),
+        let cached = try await self.validCachedHomeEntry(of: file)
+      else { throw error }
+      return cached
+    }
+    return entries?.first(where: { !$0.name.isInTrash }) ?? entries?.first
   }
 
   /// Finds a directory and its key by id; nil when it was removed, or is not below this process's home.

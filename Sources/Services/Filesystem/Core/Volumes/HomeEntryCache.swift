@@ -102,6 +102,14 @@ extension Filesystem {
     return (home, seen.entry)
   }
 
+  /// A cached entry of a file in the home, outside the trash; nil when none is cached and valid.
+  func validCachedHomeEntry(of file: FileID) async throws(FilesystemError) -> DirectoryEntry? {
+    for (name, seen) in self.names.all where seen.entry.fileID == file && !name.isInTrash {
+      if let entry = try await self.validCachedHomeEntry(for: name)?.entry, entry.fileID == file { return entry }
+    }
+    return nil
+  }
+
   private func lookUpInParentCluster(
     for name: PathComponent, in directory: InodeState
   ) async throws(FilesystemError) -> (record: InodeRecord, entry: DirectoryEntry?)? {
