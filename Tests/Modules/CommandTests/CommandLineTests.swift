@@ -335,7 +335,9 @@ struct OutputTests {
     let damaged = BlocktreeError(
       code: .dataLoss, reason: .dataLoss, message: "", metadata: ["file": "1:9", "offset": "4096"])
     #expect(ErrorText.line(for: damaged).contains("file 1:9, offset 4096"))
-    for cause in ["NOT_DELEGATED", "NESTED", "PROCESSES", "NO_KEY", "SECTOR_SIZE", "UNDER_WAY", "FINISHING"] {
+    for cause in [
+      "NOT_DELEGATED", "NESTED", "PROCESSES", "NO_KEY", "HIDDEN_FILES", "SECTOR_SIZE", "UNDER_WAY", "FINISHING",
+    ] {
       let refusal = BlocktreeError(
         code: .failedPrecondition, reason: .drainRefused, message: "", metadata: ["cause": cause])
       #expect(!ErrorText.line(for: refusal).contains(cause))

@@ -98,6 +98,9 @@ struct PartialRestoreTests {
       try await eventually("the node names the remedy") {
         cluster.logText(0).contains("docs/recovery.md#files-are-missing-at-a-site")
       }
+      await #expect {
+        _ = try await cluster.withClient { try await $0.drain("/site") }
+      } throws: { ($0 as? BlocktreeError)?.metadata["cause"] == "HIDDEN_FILES" }
 
       let helper: Int = try await cluster.add(1, to: "/site")[1]
       try await cluster.btrpc("cluster", "backup", "\(prefix)-site", "--path", "/site")

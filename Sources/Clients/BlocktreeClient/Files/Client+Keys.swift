@@ -218,6 +218,6 @@ extension BlocktreeError.Reason {
   public static let generationFrozen = BlocktreeError.Reason(rawValue: "GENERATION_FROZEN")
   /// The directory cannot be moved back from its cluster. Metadata: `cause`, which is `NOT_DELEGATED`, `NESTED`,
   /// `PROCESSES` (`processes` then lists processes below the directory that must be removed first), `NO_KEY`,
-  /// `SECTOR_SIZE`, `UNDER_WAY` or `FINISHING`.
+  /// `HIDDEN_FILES`, `SECTOR_SIZE`, `UNDER_WAY` or `FINISHING`.
   public static let drainRefused = BlocktreeError.Reason(rawValue: "DRAIN_REFUSED")
 }

@@ -15,6 +15,8 @@ package enum DrainRefusal: Hashable, Sendable {
   /// The parent cluster has no key for the directory, or for a file in it. Or the directory is cut off, or is inside
   /// one that is.
   case noKey
+  /// A restore has left files in the directory without a name or key. The root key can still bring them back.
+  case hasHiddenFiles
   /// The two clusters use different sector sizes.
   case sectorSizesDiffer
   /// The directory cannot be cut off now, because it, or one below it, is being taken back.
@@ -32,6 +34,7 @@ package enum DrainRefusal: Hashable, Sendable {
     case .hasNestedCluster: "NESTED"
     case .containsProcesses: "PROCESSES"
     case .noKey: "NO_KEY"
+    case .hasHiddenFiles: "HIDDEN_FILES"
     case .sectorSizesDiffer: "SECTOR_SIZE"
     case .underWay: "UNDER_WAY"
     case .finishing: "FINISHING"
@@ -52,6 +55,8 @@ package enum DrainRefusal: Hashable, Sendable {
     case .containsProcesses(let paths):
       "nodes below it must be removed first: \(paths.map(\.description).joined(separator: ", "))"
     case .noKey: "the parent cluster has no key for it, or for something in it"
+    case .hasHiddenFiles:
+      "a restore has hidden files in it; first follow docs/recovery.md#files-are-missing-at-a-site"
     case .sectorSizesDiffer: "the clusters store sectors of different sizes"
     case .underWay: "it, or a directory below it, is being taken back"
     case .finishing: "the operation is about to finish, or has finished"

@@ -46,8 +46,6 @@ package struct SiteReattachment: Sendable {
     do {
       let store: SectorStore = try await LocalFile.onThread { try SectorStore.open(at: place) }
       let term: UInt64 = try SoleMemberTransition.firstTerm(after: store.status().appliedTerm, of: place)
-      // The parent has also forgotten any drain.
-      try await UnservedStore.thaw(store, term: term)
       try await store.checkpoint()
       try await store.close()
       _ = try await SoleMemberTransition.copyCredential(of: self.directory, to: place, term: term)

@@ -117,6 +117,10 @@ enum SoleMemberTransition {
           former: &former)
       }
       let report: RestoredKeys.Report = try await keys.apply(to: store, term: term, at: WallClock.nanoseconds())
+      // A restored parent may have forgotten the site's drain, and a retired site could repair none of its names.
+      if key != nil, store.configuration.generation != Generation.root.rawValue {
+        try await UnservedStore.thaw(store, term: term)
+      }
       try await UnservedStore.skipLostNumbers(in: store, term: term)
       try await store.checkpoint()
       try await RestoredAccess.revoke(in: store, term: term, at: WallClock.nanoseconds())

@@ -268,6 +268,9 @@ package enum ErrorText {
     case "NO_KEY":
       "it is key-isolated, so the nodes of its parent directory cannot read it; undo that first, with 'btrpc grant "
         + "--parent'"
+    case "HIDDEN_FILES":
+      "a restore has hidden files in it, which a drain would leave behind; to bring them back with the root key, "
+        + "follow docs/recovery.md#files-are-missing-at-a-site"
     case "SECTOR_SIZE":
       "the cluster above it has another sector size, and cannot take its data over; move its files with 'btrpc mv'"
     case "UNDER_WAY": "it, or a directory below it, is being taken back from its cluster; see 'btrpc tasks'"

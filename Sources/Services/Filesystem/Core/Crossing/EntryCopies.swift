@@ -15,6 +15,8 @@ struct EntryCopies: Sendable {
   let core: Filesystem
   /// The state of the inodes' cluster, if a drain is about to copy them. Then only entries are repaired.
   var stateBeforeDrain: FreezeState?
+  /// Makes a repair fail once a drain has replaced an entry: the original inode then only seems to have lost its name.
+  var requireUnswitched: (@Sendable (inout Edit) async throws(FilesystemError) -> Void)?
 
   final class State: Sendable {
     private static let sealersMax: Int = 64
@@ -158,6 +160,7 @@ struct EntryCopies: Sendable {
     guard try await self.core.newestRecord(parent.fileID)?.version == parent.version,
       try await self.isServing(file.generation, parent)
     else { return .conflict }
+    try await self.requireUnswitched?(&edit)
 
     var entry: DirectoryEntry
     if let present, let key = record.key(in: present) {

@@ -41,6 +41,8 @@ package struct Drains: Sendable {
   private static let nestedClusterSearchDuration = Duration.seconds(2)
   /// How long to add up the sizes of files before a drain begins. The task adds up all of them.
   private static let spaceCheckDuration: Duration = .seconds(2)
+  /// How long to search for hidden files before a drain begins. The task searches the whole top level.
+  private static let hiddenFileSearchDuration: Duration = .seconds(2)
   /// Number of names to change in one commit. Each can be in another sector, in the directory and in the staging
   /// directory, and half of the commit's size is left for tree nodes.
   static func switchOverNameCountMax(sectorSize: Int) -> Int {
@@ -94,6 +96,23 @@ package struct Drains: Sendable {
       of: volume, serving: file, for: caller.path.map { TaskQuotaOwner($0) }, in: self.core
     )
     .notes
+  }
+
+  /// Refuses a drain if a short search finds files that a restore has hidden.
+  private func checkHiddenFiles(
+    _ path: TreePath, _ file: FileID, from generation: Generation
+  ) async throws(FilesystemError) {
+    do throws(FilesystemError) {
+      let volume: any Volume = try await self.core.volumes.volume(of: generation)
+      guard let directory = try await self.directoryIfFileMatches(path, file),
+        let state = try? await volume.freezeState()
+      else { return }
+      _ = try await self.repairEntries(
+        of: directory, at: path, from: volume, state, until: .now + Self.hiddenFileSearchDuration)
+    } catch {
+      // The task searches again, and reports all other errors.
+      if case .drainRefused = error { throw error }
+    }
   }
 
   /// Takes a directory back, in one run. If this throws, the process that leads then must call it again later.
@@ -272,10 +291,7 @@ package struct Drains: Sendable {
     func translate(_ error: SectorError) -> FilesystemError { volume.failure(error) }
     var state: FreezeState
     do { state = try await volume.freezeState() } catch { throw translate(error) }
-    var problem: String?
-    if try await staging.find() == nil {
-      problem = try await SiteEntryScan.repairBeforeDrain(of: directory, at: path, from: volume, state, in: self.core)
-    }
+    let problem: String? = try await self.repairEntries(of: directory, at: path, from: volume, state, until: nil)
     let space = DrainSpaceCheck(
       filesystem: self.core, member: try await self.core.requireMember(), directory: directory, generation: generation)
     let target: InodeState =
@@ -337,6 +353,22 @@ package struct Drains: Sendable {
     if pass.copiesMissingReadcaps.isEmpty { return "" }
     return
       "\(pass.copiesMissingReadcaps.count) files or directories lost some readcaps, as their holders' keys are unknown"
+  }
+
+  /// Repairs the names that a restore has lost. Each run does this, because a backup can contain an unfinished drain.
+  ///
+  /// - Returns: for people, the files that cannot be repaired.
+  private func repairEntries(
+    of directory: InodeState, at path: TreePath, from volume: any Volume, _ state: FreezeState,
+    until end: ContinuousClock.Instant?
+  ) async throws(FilesystemError) -> String? {
+    let staging: DrainStaging = DrainStaging(drains: self, drainedDirectory: directory.fileID)
+    if let target = try await staging.find(), try await staging.hasLiveCopies(target) { return nil }
+    return try await SiteEntryScan.repairBeforeDrain(
+      of: directory, at: path, from: volume, state, in: self.core, until: end
+    ) { edit throws(FilesystemError) in
+      if let target = try await staging.find() { try await DrainStaging.requireNoLiveCopies(target, in: &edit) }
+    }
   }
 
   /// Returns the staging directory of an earlier attempt, or creates one if the contents fit within all limits.
@@ -445,6 +477,7 @@ package struct Drains: Sendable {
     if let present = self.drainTask(file), present.record.drainedGeneration ?? generation == generation {
       return present
     }
+    try await self.checkHiddenFiles(place, file, from: generation)
     let notes: [String] = try await self.checkDrainLimits(place, file, from: generation, for: caller)
     let task = try await self.tasks.beginTask(
       .drain, place, file, for: caller.path.map { .principal($0) } ?? .cluster, from: generation)

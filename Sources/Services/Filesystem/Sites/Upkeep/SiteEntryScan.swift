@@ -43,20 +43,30 @@ package struct SiteEntryScan: Sendable {
     self.copies = EntryCopies(core: core)
   }
 
-  /// Repairs a directory's entries, because a drain copies only files with names. Call this before it makes copies.
+  /// Repairs a directory's entries, because a drain copies only files with names.
   ///
+  /// - Parameters:
+  ///   - end: when to skip the remaining files; nil to check all.
+  ///   - requireUnswitched: see ``EntryCopies/requireUnswitched``.
   /// - Returns: for people, the files that cannot be repaired.
-  /// - Throws: `drainRefused` if files are hidden until the directory is cut off again.
+  /// - Throws: `drainRefused` if files are hidden that the operator can bring back.
   static func repairBeforeDrain(
-    of directory: InodeState, at path: TreePath, from volume: any Volume, _ state: FreezeState, in core: Filesystem
+    of directory: InodeState, at path: TreePath, from volume: any Volume, _ state: FreezeState, in core: Filesystem,
+    until end: ContinuousClock.Instant?,
+    requireUnswitched: @escaping @Sendable (inout Edit) async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> String? {
     var scan: SiteEntryScan = SiteEntryScan(core)
     scan.copies.stateBeforeDrain = state
+    scan.copies.requireUnswitched = requireUnswitched
     guard let known = try await core.newestVersion(directory) else { throw .contended }
     let sealer: EntryCopy.Sealer = try await scan.copies.sealer(for: known.record)
     for _ in 0..<Self.scansBeforeDrainMax {
-      let outcomes: [FileID: EntryCopies.Outcome] = try await scan.scan(directory, volume, sealer)
+      let outcomes: [FileID: EntryCopies.Outcome] = try await scan.scan(directory, volume, sealer, until: end)
       if state != .retired, outcomes.values.contains(.wasCutOff) { throw .drainRefused(.noKey) }
+      for (file, outcome) in outcomes where outcome == .lost {
+        // No key brings back a file without a copy, so refusing would keep the site forever.
+        if try await core.newestRecord(file)?.entryCopy != nil { throw .drainRefused(.hasHiddenFiles) }
+      }
       if !outcomes.values.contains(.conflict) { return Self.problem(outcomes, at: path) }
     }
     throw .contended
@@ -141,9 +151,9 @@ package struct SiteEntryScan: Sendable {
     }
   }
 
-  private func scan(_ directory: InodeState, _ volume: any Volume, _ sealer: EntryCopy.Sealer)
-    async throws(FilesystemError) -> [FileID: EntryCopies.Outcome]
-  {
+  private func scan(
+    _ directory: InodeState, _ volume: any Volume, _ sealer: EntryCopy.Sealer, until end: ContinuousClock.Instant? = nil
+  ) async throws(FilesystemError) -> [FileID: EntryCopies.Outcome] {
     let numbers: [UInt64]
     do { numbers = try await volume.topLevelInodes() } catch { throw .sector(error) }
     var listed: [FileID: DirectoryEntry] = [:]
@@ -161,6 +171,7 @@ package struct SiteEntryScan: Sendable {
       for file in files {
         await LongWork.pauseIfNeeded()
         if Task.isCancelled { throw .taskStopped }
+        if let end, ContinuousClock.now >= end { return outcomes }
         outcomes[file] = try await self.check(file, listed[file], in: directory, sealer, renamesIfTaken: renames)
       }
       // A repair can free the name that another file needs. So choose other names only when no repair is left.

@@ -153,9 +153,11 @@ struct EntryCopyTests {
     }
   }
 
-  @Test("A drain after a restore of the parent brings back later names", arguments: [false, true])
-  func drain(isRetired: Bool) async throws {
+  @Test("A drain after a restore of the parent brings back later names", arguments: [false, true], [false, true])
+  func drain(isRetired: Bool, hasBegun: Bool) async throws {
     try await DelegatedSite.with { site in
+      let staging = DrainStaging(drains: site.rootFilesystem.parts.drains, drainedDirectory: try await site.directory)
+      if hasBegun { _ = try await staging.findOrMake() }
       try await site.siteFilesystem.put("/site/late", [1])
       try await Self.change("late", in: site) {
         $0.name = try PathComponent(isRetired ? "removed" : "late")
@@ -167,6 +169,68 @@ struct EntryCopyTests {
       }
       try await site.drain()
       #expect(try await site.rootFilesystem.get("/site/late") == [1])
+    }
+  }
+
+  /// Takes a file's name away, and its copy from the parent's node, as a restore with new keys does.
+  private static func hide(_ name: String, in site: DelegatedSite, keepsCopy: Bool) async throws {
+    let core = try await site.anotherSiteFilesystem()
+    let entry = try #require(try await core.newestEntry(PathComponent(name), in: core.homeDirectory)?.entry)
+    let record = try #require(try await core.newestRecord(entry.fileID))
+    let home = try #require(try await core.newestRecord(core.home.fileID))
+    let key = try #require(entry.key)
+    let sealer = EntryCopy.Sealer(for: EntryCopy.Readers(way: [home, home]), in: core.identity.domain)
+    var links = record.links.part
+    links.entryCopy = keepsCopy ? sealer.copy(name: entry.name, key: key, of: record) : nil
+    var sealing = Edit(core, of: [Edit.RecordDraft(record).changing(links, actingFor: nil)])
+    _ = try await core.commit(&sealing)
+    var removal = Edit(core, caller: .principal(core.identity.path))
+    try await removal.openDirectory(core.homeDirectory)
+    try await removal.replaceEntries([entry.name], by: nil, in: core.homeDirectory)
+    _ = try await core.commit(&removal)
+  }
+
+  @Test("A drain is refused until hidden files are back, also if it had begun", arguments: [false, true])
+  func drainWithHiddenFile(hasBegun: Bool) async throws {
+    try await DelegatedSite.with { site in
+      let root = site.rootFilesystem
+      let staging = DrainStaging(drains: root.parts.drains, drainedDirectory: try await site.directory)
+      if hasBegun { _ = try await staging.findOrMake() }
+      try await site.siteFilesystem.put("/site/late", [1])
+      try await Self.hide("late", in: site, keepsCopy: true)
+      let refusal = FilesystemError.drainRefused(.hasHiddenFiles)
+      await #expect(throws: refusal) { _ = try await root.beginDrain(DelegatedSite.path, for: InProcessDomain.owner) }
+      await #expect(throws: refusal) { _ = try await site.drain() }
+      #expect(site.site.freeze == .open)
+      #expect(try await (staging.find() != nil) == hasBegun)
+
+      var scan = SiteEntryScan(try await site.anotherSiteFilesystem())
+      _ = try await scan.run()
+      try await site.drain()
+      #expect(try await root.get("/site/late") == [1])
+    }
+  }
+
+  @Test("A repeated drain of a retired site is refused while files are hidden")
+  func repeatedDrainWithHiddenFile() async throws {
+    try await DelegatedSite.with { site in
+      try await site.siteFilesystem.put("/site/late", [1])
+      try await Self.hide("late", in: site, keepsCopy: true)
+      try await site.site.setFreeze(.frozen, by: path("/node1"))
+      try await site.site.setFreeze(.retired, by: path("/node1"))
+      await #expect(throws: FilesystemError.drainRefused(.hasHiddenFiles)) { _ = try await site.drain() }
+    }
+  }
+
+  @Test("A drain reports a file that no key can bring back, and finishes")
+  func drainWithLostFile() async throws {
+    try await DelegatedSite.with { site in
+      try await site.siteFilesystem.put("/site/late", [1])
+      try await Self.hide("late", in: site, keepsCopy: false)
+      let progress = try await site.progress()
+      let problem = try await site.rootFilesystem.drain(DelegatedSite.path, progress.record.file, from: nil, progress)
+      #expect(problem.contains("1 of the files"))
+      #expect(site.site.freeze == .retired)
     }
   }
 
