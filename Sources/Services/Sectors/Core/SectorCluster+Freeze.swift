@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
+package import Inodes
 internal import SectorStore
 package import Trust
 
@@ -103,9 +103,14 @@ extension SectorCluster {
     .init(key: "generation-retired.\(generation)", value: [1])
   }
 
+  /// Whether a commit that this member has stored has taken a generation back.
+  package func hasTakenBack(_ generation: Generation) throws(SectorError) -> Bool {
+    try self.log.fact(Self.retiredFact(generation).key) != nil
+  }
+
   /// Throws if a generation was taken back, by a stored commit or one in flight.
   func requireNotRetired(_ generation: Generation) throws(SectorError) {
-    let isRetired = try self.log.fact(Self.retiredFact(generation).key) != nil
+    let isRetired: Bool = try self.hasTakenBack(generation)
     guard !isRetired, !self.leaderState.withLock({ $0.retired.contains(generation) }) else {
       throw .generationUnknown(generation)
     }

@@ -5,6 +5,7 @@ import Foundation
 import Inodes
 import Sectors
 import SwiftProtobuf
+import Synchronization
 import TestClusters
 import TestDomains
 import Testing
@@ -26,10 +27,6 @@ struct TopDirectoryRetryTests {
     ]
   }
 
-  private static func first(_ request: String) -> String {
-    request.replacingOccurrences(of: " ID ", with: " is_first_attempt: true ID ")
-  }
-
   /// Runs `body` with a sender for the service of `/site`. The file `/site/old` is older than the site.
   private func with(_ services: [Service], _ body: (RequestSender, DelegatedSite) async throws -> Void) async throws {
     try await DelegatedSite.with(services: services, before: { _ = try await $0.put("/site/old", [1]) }) { site in
@@ -43,67 +40,140 @@ struct TopDirectoryRetryTests {
     }
   }
 
-  @Test("It does not change a file that has replaced an older one", arguments: 0..<3, [false, true])
-  func replaced(change: Int, isOvertaken: Bool) async throws {
+  @Test("It does not change a file that has replaced an older one", arguments: 0..<3)
+  func replaced(change: Int) async throws {
     let request = Self.changes(of: "old")[change]
     try await self.with([.sector, .filesystem]) { sender, _ in
-      try await sender.send(isOvertaken ? request : Self.first(request))
+      try await sender.send(request)
       try await sender.filesystem.put("/site/old", [2])
-      try await sender.send(isOvertaken ? Self.first(request) : request)
+      try await sender.send(request)
       #expect(try await sender.filesystem.get("/site/old") == [2])
     }
   }
 
-  @Test("An append that has created its file is applied once", arguments: [false, true])
-  func created(isOvertaken: Bool) async throws {
-    let attempts = [Self.first(Self.append("new")), Self.append("new")]
-    try await self.with([.sector, .filesystem]) { sender, _ in
-      try await sender.send(attempts[isOvertaken ? 1 : 0])
-      try await sender.send(attempts[isOvertaken ? 0 : 1])
-      #expect(try await sender.filesystem.get("/site/new") == [97])
+  @Test("It does not change the attributes of a file that has taken the name", arguments: [false, true])
+  func attributes(isStorageOnly: Bool) async throws {
+    try await self.with(isStorageOnly ? [.sector] : [.sector, .filesystem]) { sender, _ in
+      let (filesystem, name) = (sender.filesystem, isStorageOnly ? "/site/new" : "/site/old")
+      try await filesystem.put("/site/new", [2])
+      let requests = [
+        "set_attributes { path: '\(name)' modified_ns: 1 ID }",
+        "change_extended_attribute { path: '\(name)' attribute { name: 'user.a' } change: 1 ID }",
+      ]
+      for (number, request) in requests.enumerated() { try await sender.send(request, id: UInt64(number + 1)) }
+      _ = try await filesystem.move(isStorageOnly ? "/site/old" : "/site/new", to: name)
+      let before = try await filesystem.stat(path(name), follow: false, for: sender.caller)
+      for (number, request) in requests.enumerated() { try await sender.send(request, id: UInt64(number + 1)) }
+      #expect(try await filesystem.stat(path(name), follow: false, for: sender.caller) == before)
     }
   }
 
-  @Test("A first attempt that the node runs again is applied once")
-  func runAgain() async throws {
-    let request = try Blocktree_V1_FilesystemOperation(
-      textFormatString: Self.first(Self.append("new")).replacingOccurrences(of: " ID ", with: " "))
-    try await self.with([.sector, .filesystem]) { sender, _ in
-      var write = request.write
-      write.header.operation = .with { ($0.session, $0.sequence) = (Data(sender.session), 1) }
-      let call = sender.droppable
-      for _ in 1...2 {
-        _ = try await sender.handler.writeInOneMessage(write, Invocation(caller: sender.caller, droppable: call))
+  @Test(
+    "An attempt that arrives just after the parent has committed another is not applied", arguments: ["new", "old"])
+  func overtaken(name: String) async throws {
+    try await self.with([.sector, .filesystem]) { sender, site in
+      let late = RequestSender(process: .init(try await site.anotherSiteFilesystem()), session: sender.session)
+      let gate = site.rootGate
+      let answers = Mutex(0)
+      gate.beforeAnswer.withLock {
+        $0 = {
+          gate.beforeAnswer.withLock { $0 = nil }
+          let attempt = Task.detached {
+            if name == "old" { try await late.filesystem.put("/site/old", [2]) }
+            try await late.send(Self.append(name).replacingOccurrences(of: " ID ", with: " is_first_attempt: true ID "))
+          }
+          if case .success = await attempt.result { answers.withLock { $0 += 1 } }
+        }
       }
-      #expect(try await sender.filesystem.get("/site/new") == [97])
+      try await sender.send(Self.append(name))
+      await late.process.end()
+      #expect(answers.withLock { $0 } == 1)
+      #expect(try await sender.filesystem.get("/site/\(name)") == (name == "old" ? [2] : [97]))
     }
   }
 
-  @Test("Only a retry needs the parent cluster", arguments: 0..<3)
+  @Test("An append that the parent has not applied goes to the file that has replaced the older one")
+  func moved() async throws {
+    try await self.with([.sector, .filesystem]) { sender, site in
+      site.rootGate.loseLead()
+      await #expect(throws: FilesystemError.sector(.leadershipLost)) { try await sender.send(Self.append("old")) }
+      site.rootGate.open()
+      try await sender.filesystem.put("/site/old", [2])
+      for _ in 1...2 { try await sender.send(Self.append("old")) }
+      #expect(try await sender.filesystem.get("/site/old") == [2, 97])
+      let id = OperationID(session: sender.session, sequence: 1)
+      #expect(try await sender.filesystem.results.cancel(id, of: path("/owner")))
+    }
+  }
+
+  @Test("A cancellation covers an attempt at the parent", arguments: [false, true])
+  func cancelled(wasApplied: Bool) async throws {
+    try await self.with([.sector, .filesystem]) { sender, site in
+      if wasApplied { site.rootGate.loseAnswers() } else { site.rootGate.refuseCommits(.notServing) }
+      await #expect(throws: FilesystemError.sector(.notServing)) { try await sender.send(Self.append("old")) }
+      site.rootGate.open()
+      let id = OperationID(session: sender.session, sequence: 1)
+      #expect(try await sender.filesystem.results.cancel(id, of: path("/owner")) == wasApplied)
+      if wasApplied {
+        try await sender.send(Self.append("old"))
+      } else {
+        await #expect(throws: FilesystemError.sector(.operationTooOld)) { try await sender.send(Self.append("old")) }
+      }
+      #expect(try await sender.filesystem.get("/site/old") == (wasApplied ? [1, 97] : [1]))
+    }
+  }
+
+  @Test("A change of the site's own file, and its retry, do not need the parent cluster", arguments: 0..<3)
   func outage(change: Int) async throws {
     let request = Self.changes(of: "new")[change]
     try await self.with([.sector, .filesystem]) { sender, site in
       try await sender.filesystem.put("/site/new", [3])
       #expect(try await sender.filesystem.get("/site/new") == [3])
       site.rootGate.cutOff()
-      await #expect(throws: FilesystemError.self) { try await sender.send(request, id: 2) }
-      #expect(try await sender.filesystem.get("/site/new") == [3])
-      #expect(try await sender.send(Self.first(request)).size == 2)
-      try await sender.send("set_attributes { path: '/site/new' modified_ns: 1 ID }", id: 3)
-      site.rootGate.open()
-      #expect(try await sender.send(request).size == 2)
+      for _ in 1...2 {
+        #expect(try await sender.send(request).size == 2)
+        try await sender.send("set_attributes { path: '/site/new' modified_ns: 1 ID }", id: 2)
+      }
     }
   }
 
-  @Test("At a storage-only site, an append is applied once after a drain", arguments: ["f", "d/f", "new", "d/new"])
-  func drained(name: String) async throws {
+  @Test(
+    "At a storage-only site, an append that has failed before a drain is applied once after it",
+    arguments: ["f", "d/f", "d/new"], [false, true])
+  func drained(name: String, wasApplied: Bool) async throws {
     try await self.with([.sector]) { sender, site in
       try await sender.filesystem.makeDirectory("/site/d")
       for existing in ["/site/f", "/site/d/f"] { try await sender.filesystem.put(existing, []) }
-      try await sender.send(Self.first(Self.append(name)))
+      if wasApplied { site.siteGate.loseAnswers() } else { site.siteGate.refuseCommits(.notServing) }
+      await #expect(throws: FilesystemError.sector(.notServing)) { try await sender.send(Self.append(name)) }
+      site.siteGate.open()
       try await site.drain()
-      try await sender.send(Self.append(name))
+      for _ in 1...2 { try await sender.send(Self.append(name)) }
       #expect(try await sender.filesystem.get("/site/\(name)") == [97])
+    }
+  }
+
+  @Test("If the drained site is gone, the outcome is unknown")
+  func gone() async throws {
+    try await self.with([.sector]) { sender, site in
+      try await sender.filesystem.put("/site/f", [])
+      site.siteGate.loseAnswers()
+      await #expect(throws: FilesystemError.sector(.notServing)) { try await sender.send(Self.append("f")) }
+      site.siteGate.open()
+      try await site.drain()
+      site.siteGate.cutOff()
+      await #expect(throws: FilesystemError.sector(.operationTooOld)) { try await sender.send(Self.append("f")) }
+      #expect(try await sender.filesystem.get("/site/f") == [97])
+    }
+  }
+
+  @Test("The node of a drained site applies an append once")
+  func retired() async throws {
+    try await self.with([.sector, .filesystem]) { sender, site in
+      try await sender.filesystem.put("/site/f", [])
+      try await site.drain()
+      for _ in 1...2 { try await sender.send(Self.append("f")) }
+      #expect(try await site.rootFilesystem.get("/site/f") == [97])
     }
   }
 

@@ -40,7 +40,9 @@ package struct Grants: Sendable {
       if withKey, state.type == .directory, try await !self.core.ownsRootDirectory(request.caller) {
         throw .permissionDenied
       }
-      if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) { return info }
+      var request: OperationContext = request
+      let repeated: RepeatedOperation = RepeatedOperation(request, in: self.core)
+      if let info = try await repeated.answer(orClaim: state, as: &request.operation) { return info }
       try await DeviceCredentials(keys: self.keys).requireGrantable(permission, to: subject, withKey: withKey)
       if !withKey, state.type == .directory, place.access.share(of: known.record.attributes.part) != nil {
         throw .shareRefused(.grantOnDirectory)
@@ -101,7 +103,9 @@ package struct Grants: Sendable {
       if case .principal(let principal) = subject, state.type == .file {
         try await self.versions.revokeKeys(of: known.record, at: place, from: principal, writer)
       }
-      if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) {
+      var request: OperationContext = request
+      let repeated: RepeatedOperation = RepeatedOperation(request, in: self.core)
+      if let info = try await repeated.answer(orClaim: state, as: &request.operation) {
         // The earlier attempt may have failed after its commit, and its task may have ended before that commit. The
         // stored result does not tell whether the principal had the key.
         guard case .principal = subject, let key = state.key,
@@ -155,7 +159,9 @@ package struct Grants: Sendable {
     try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
     guard state.type != .credential else { throw .wrongType }
     _ = try await self.requireKey(state, known.record, at: place, path)
-    if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) {
+    var request: OperationContext = request
+    let repeated: RepeatedOperation = RepeatedOperation(request, in: self.core)
+    if let info = try await repeated.answer(orClaim: state, as: &request.operation) {
       return (info, try await self.tasks.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer)))
     }
     return try await self.keys.withRekeyTask(for: state.fileID, at: place.path, .principal(writer)) {

@@ -34,7 +34,9 @@ package struct Shares: Sendable {
       let holders: [TreePath] = try await self.keyHolders(of: folder).filter {
         member.credentials.entry($0)?.credential.claims.services.isEmpty != false
       }
-      if let info = try await RepeatedOperation(request, type: .directory, in: self.core).answer(at: folder.state) {
+      var request: OperationContext = request
+      let repeated: RepeatedOperation = RepeatedOperation(request, type: .directory, in: self.core)
+      if let info = try await repeated.answer(orClaim: folder.state, as: &request.operation) {
         return Outcome(info: info, keyHolders: holders, former: nil)
       }
       // Do the slow checks before blocking the folder's queue.

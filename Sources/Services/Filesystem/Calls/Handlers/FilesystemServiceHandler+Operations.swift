@@ -137,7 +137,7 @@ extension FilesystemServiceHandler {
       let info: FileInfo = try await self.openFiles.truncate(file, to: request.size, asked)
       return .with { $0.info = info.message }
     }
-    (asked.droppable, asked.isFirstAttempt) = (call.droppable, request.isFirstAttempt)
+    asked.droppable = call.droppable
     let info: FileInfo = try await self.applyOnce(asked, at: FileReference(request)) {
       asked, path async throws(FilesystemError) in
       try await self.parts.writes.truncate(path, to: request.size, asked)

@@ -181,9 +181,8 @@ extension FilesystemServiceHandler {
   private func append(
     _ data: ArraySlice<UInt8>, to path: FileReference, mode: Mode, unix: UnixAttributes?, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
-    var request: OperationContext = request
     // Other callers may create and remove the file meanwhile.
-    return try await Retry.whileNil { () throws(FilesystemError) -> FileInfo? in
+    try await Retry.whileNil { () throws(FilesystemError) -> FileInfo? in
       do throws(FilesystemError) { return try await self.parts.writes.write(data, to: path, at: nil, request) } catch {
         guard case .notFound = error else { throw error }
       }
@@ -191,8 +190,6 @@ extension FilesystemServiceHandler {
         return try await self.createFileForAppend(path, with: data, mode: mode, unix: unix, request)
       } catch {
         guard case .alreadyExists = error else { throw error }
-        // A later attempt of this operation may have overtaken this one, and created the file.
-        request.isFirstAttempt = false
         return nil
       }
     }
@@ -203,18 +200,10 @@ extension FilesystemServiceHandler {
   ) async throws(FilesystemError) -> FileInfo {
     var upload = try await self.parts.uploads.beginUpload(path, mode: mode, unix: unix, mustBeNew: true, request)
     let repeated: RepeatedOperation = RepeatedOperation(request, at: path, in: self.filesystem)
-    let isInTopDirectory: Bool = upload.fileID.generation != upload.parent.fileID.generation
-    // An earlier attempt may have written to a file of the site that is gone now.
-    if isInTopDirectory, request.mayBeApplied,
-      let file = try await self.filesystem.results.find(request.identifiedOperation, in: upload.fileID.generation)
-    {
-      return try await repeated.describe(file)
-    }
+    if let info = try await repeated.answer(orClaim: upload.parent, as: &upload.request.operation) { return info }
     do throws(FilesystemError) {
       try await upload.append(Array(data))
-      let info: FileInfo = try await upload.finish(modified: nil)
-      await repeated.copyResult(about: info.fileID, from: upload.parent.fileID.generation)
-      return info
+      return try await upload.finish(modified: nil)
     } catch {
       await upload.abandon()
       throw error

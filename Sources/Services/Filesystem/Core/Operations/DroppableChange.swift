@@ -38,8 +38,6 @@ final class DroppableChange: Sendable {
     if isDropped { throw .sector(.notServing) }
   }
 
-  var hasProposed: Bool { self.stage.withLock { $0 == .proposed } }
-
   /// From now on, the change is never dropped.
   func noteProposal() { self.stage.withLock { $0 = .proposed } }
 

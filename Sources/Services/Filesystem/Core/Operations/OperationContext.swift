@@ -18,6 +18,8 @@ package struct OperationContext: Sendable {
   package var isFirstAttempt = false
   /// Whether this is a `Write`, `Upload` or `Copy` that names no open file.
   var writesByPath: Bool = false
+  /// Whether the request names an open file. All its attempts then commit in the same cluster.
+  private(set) var isForOpenFile: Bool = false
   /// The mode and time that the request gives its file; see ``RepeatedOperation``.
   var requestedMode: Mode?
   var requestedModificationTime: FileTime?
@@ -52,14 +54,11 @@ package struct OperationContext: Sendable {
     self.operation = operation
   }
 
-  /// Whether the operation may have been applied already: by an earlier attempt of the client, or by this call, which
-  /// the node can run again.
-  var mayBeApplied: Bool { !self.isFirstAttempt || self.droppable?.hasProposed != false }
-
   /// The context of a request that names this file by the address of an opening.
   func about(_ file: FileID) -> OperationContext {
     var context = self
     context.fingerprint?.add(file)
+    context.isForOpenFile = true
     return context
   }
 

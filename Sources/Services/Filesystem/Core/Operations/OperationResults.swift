@@ -6,20 +6,30 @@ internal import Trust
 
 /// A principal's operation that has an id.
 struct IdentifiedOperation: Sendable {
-  let id: OperationID
+  var id: OperationID
   let principal: TreePath
   /// Nil while the data of an upload is still arriving.
   let request: RequestFingerprint?
   var forgottenFiles: ForgottenFiles?
+
+  /// The operation under the id that all attempts use once this id is cancelled in the claimed cluster.
+  fileprivate var successor: IdentifiedOperation {
+    let digest: Digest32 = Digest32(sha256: Array("blocktree/next-session/v1".utf8) + self.id.session)
+    var next: IdentifiedOperation = self
+    next.id = OperationID(session: Array(digest.bytes.prefix(self.id.session.count)), sequence: self.id.sequence)
+    return next
+  }
 }
 
 /// The results that sessions store, by which the service recognizes a retry.
+///
+/// A session keeps one result for each operation, but only within one cluster. If attempts can commit in different
+/// clusters, this process's own one decides between them: it stores either the result, or a *claim* that names the only
+/// cluster where the id may commit.
 struct OperationResults: Sendable {
   let filesystem: Filesystem
 
   static let fileByteCount: Int = 16
-  /// The stored result of a cancelled operation. All other results have 0 or 16 bytes.
-  private static let cancelled: [UInt8] = [0]
 
   /// The inode that an operation was about, if the operation was already applied.
   ///
@@ -27,23 +37,42 @@ struct OperationResults: Sendable {
   /// - Returns: nil when the operation was not applied; a nil inode when it was a removal.
   /// - Throws: `operationReused` when another request was applied with this id.
   func find(_ operation: IdentifiedOperation?, in generation: Generation) async throws(FilesystemError) -> FileID?? {
-    guard let operation else { return nil }
-    var bytes: [UInt8]?
-    let own: any Volume = try await self.filesystem.volumes.volume(of: self.filesystem.sectors.generation)
-    do { bytes = try await own.result(of: operation.id, by: operation.principal) } catch { throw own.failure(error) }
-    if bytes == nil, generation != own.generation {
-      // Sessions are opened at this process's own cluster. Another cluster knows a session only after completing an
-      // operation of it. If it has forgotten the session since, it refuses to register it again, so the operation is
-      // not applied twice.
-      let volume: any Volume = try await self.filesystem.volumes.volume(of: generation)
-      do { bytes = try await volume.result(of: operation.id, by: operation.principal) } catch {
-        if error != .sessionUnknown { throw volume.failure(error) }
-      }
+    guard var operation else { return nil }
+    let own: Generation = self.filesystem.sectors.generation
+    var stored: StoredResult? = try await self.stored(operation, in: own)
+    if stored == nil, generation != own { stored = try await self.storedIfAdopted(operation, in: generation) }
+    while let claimed = try await self.claimedGeneration(stored, operation) {
+      stored = try await self.stored(operation, inClaimed: claimed)
+      if stored?.isCancellation == false { break }
+      operation = operation.successor
+      stored = try await self.storedIfAdopted(operation, in: own)
     }
-    guard let stored = bytes.map(StoredResult.init(bytes:)) else { return nil }
-    if stored.result == Self.cancelled { throw .sector(.operationTooOld) }
-    try await RequestDigests(filesystem: self.filesystem).requireMatch(stored.requestDigest, operation)
-    return .some(Self.decode(stored.result[...]))
+    return try await self.file(in: stored, operation)
+  }
+
+  /// Like ``find(_:in:)``, but lets a new operation commit only in the cluster of `file`.
+  ///
+  /// - Parameter operation: gets the id that the commit must complete.
+  func findOrClaim(_ operation: inout IdentifiedOperation, changing file: FileID) async throws(FilesystemError)
+    -> FileID??
+  {
+    let own: Generation = self.filesystem.sectors.generation
+    while true {
+      var stored: StoredResult? = try await self.stored(operation, in: own)
+      if stored == nil, file.generation != own {
+        let digest: [UInt8] = try await self.digests.digest(of: operation, changing: [file])
+        stored = try await self.store(StoredResult(claiming: file.generation, digest), for: operation, in: own)
+      }
+      guard let claimed = try await self.claimedGeneration(stored, operation) else {
+        return try await self.file(in: stored, operation)
+      }
+      stored = try await self.stored(operation, inClaimed: claimed)
+      if stored == nil, claimed != file.generation {
+        stored = try await self.store(.cancellation, for: operation, in: claimed)
+      }
+      guard stored?.isCancellation == true else { return try await self.file(in: stored, operation) }
+      operation = try await self.openSuccessor(of: operation)
+    }
   }
 
   /// The result of an operation on a name whose path is not resolved yet. The result for a name directly in the home is
@@ -75,36 +104,109 @@ struct OperationResults: Sendable {
   /// is still under way can commit afterwards, at any process.
   ///
   /// - Returns: whether the operation was applied before it could be cancelled.
-  func cancel(_ operation: OperationID, of principal: TreePath) async throws(FilesystemError) -> Bool {
-    let volume: any Volume = try await self.filesystem.volumes.volume(
-      of: self.filesystem.sectors.generation, forwardsCommits: true)
-    var commit = Commit()
-    commit.operations = [.init(id: operation, result: Self.cancelled)]
-    commit.isForOtherCallers = true
-    return try await Retry.whileNil { () async throws(FilesystemError) -> Bool? in
-      do throws(SectorError) {
-        // This also checks that the session belongs to the principal.
-        if let result = try await volume.result(of: operation, by: principal) { return result != Self.cancelled }
-        // If another commit has completed the operation meanwhile, read its result.
-        guard case .applied = try await volume.perform(commit, by: self.filesystem.identity) else { return nil }
-        return false
-      } catch {
-        throw volume.failure(error)
-      }
+  func cancel(_ id: OperationID, of principal: TreePath) async throws(FilesystemError) -> Bool {
+    let own: Generation = self.filesystem.sectors.generation
+    var operation: IdentifiedOperation = IdentifiedOperation(id: id, principal: principal, request: nil)
+    // This checks that the session belongs to the principal.
+    _ = try await self.stored(operation, in: own)
+    while true {
+      let stored: StoredResult = try await self.store(.cancellation, for: operation, in: own)
+      guard let claimed = stored.claimedGeneration else { return !stored.isCancellation }
+      guard try await self.store(.cancellation, for: operation, in: claimed).isCancellation else { return true }
+      operation = try await self.openSuccessor(of: operation)
     }
   }
 
-  /// Stores a result in this process's own cluster, unless the operation has one there.
-  func store(_ operation: IdentifiedOperation, about file: FileID) async throws(FilesystemError) {
-    let digest: [UInt8] = try await RequestDigests(filesystem: self.filesystem).digest(of: operation, changing: [file])
-    let volume: any Volume = try await self.filesystem.volumes.volume(
-      of: self.filesystem.sectors.generation, forwardsCommits: true)
-    var commit: Commit = Commit()
-    commit.operations = [.init(id: operation.id, result: Self.encode(file), requestDigest: digest)]
-    commit.isForOtherCallers = true
-    do throws(SectorError) { _ = try await volume.perform(commit, by: self.filesystem.identity) } catch {
+  private var digests: RequestDigests { RequestDigests(filesystem: self.filesystem) }
+
+  /// Throws `sessionUnknown` unless the cluster has the session, and it belongs to the operation's principal.
+  private func stored(_ operation: IdentifiedOperation, in generation: Generation) async throws(FilesystemError)
+    -> StoredResult?
+  {
+    let volume: any Volume = try await self.filesystem.volumes.volume(of: generation)
+    do throws(SectorError) {
+      return try await volume.result(of: operation.id, by: operation.principal).map(StoredResult.init(bytes:))
+    } catch {
       throw volume.failure(error)
     }
+  }
+
+  /// A cluster knows a session that was not opened there only if an operation has needed it. If it has forgotten the
+  /// session since, it refuses to register it again, so the operation is not applied twice.
+  private func storedIfAdopted(_ operation: IdentifiedOperation, in generation: Generation)
+    async throws(FilesystemError) -> StoredResult?
+  {
+    do throws(FilesystemError) { return try await self.stored(operation, in: generation) } catch {
+      guard case .sector(.sessionUnknown) = error else { throw error }
+      return nil
+    }
+  }
+
+  /// Throws `operationTooOld` if the cluster is drained and does not answer, because it may never return.
+  private func stored(_ operation: IdentifiedOperation, inClaimed generation: Generation)
+    async throws(FilesystemError) -> StoredResult?
+  {
+    do throws(FilesystemError) { return try await self.storedIfAdopted(operation, in: generation) } catch {
+      let member: SectorCluster? = self.filesystem.role.replica(of: self.filesystem.sectors.generation)
+      guard (try? member?.hasTakenBack(generation)) == true else { throw error }
+      throw .sector(.operationTooOld)
+    }
+  }
+
+  /// Stores a claim or a cancellation, unless the operation has a result in that cluster.
+  ///
+  /// - Returns: `marker`, or the earlier result.
+  private func store(_ marker: StoredResult, for operation: IdentifiedOperation, in generation: Generation)
+    async throws(FilesystemError) -> StoredResult
+  {
+    let volume: any Volume = try await self.filesystem.volumes.volume(of: generation, forwardsCommits: true)
+    let isOwn: Bool = generation == self.filesystem.sectors.generation
+    var commit: Commit = Commit()
+    commit.operations = [.init(id: operation.id, result: marker.result, requestDigest: marker.requestDigest)]
+    commit.isForOtherCallers = true
+    return try await Retry.whileNil { () async throws(FilesystemError) -> StoredResult? in
+      do throws(SectorError) {
+        if !isOwn {
+          try await self.filesystem.volumes.registerSession(operation.id.session, of: operation.principal, in: volume)
+        }
+        if case .applied = try await volume.perform(commit, by: self.filesystem.identity) { return marker }
+      } catch {
+        // A retired cluster accepts no commit, so it needs no marker that only prevents commits there.
+        guard case .frozen = error, !(isOwn && marker.isCancellation), (try? await volume.freezeState()) == .retired
+        else { throw volume.failure(error) }
+        return try await self.stored(operation, in: generation) ?? marker
+      }
+      return try await self.stored(operation, in: generation)
+    }
+  }
+
+  private func openSuccessor(of operation: IdentifiedOperation) async throws(FilesystemError) -> IdentifiedOperation {
+    let next: IdentifiedOperation = operation.successor
+    let volume: any Volume = try await self.filesystem.volumes.volume(
+      of: self.filesystem.sectors.generation, forwardsCommits: true)
+    do throws(SectorError) { try await volume.registerForeign(session: next.id.session, owner: next.principal) } catch {
+      throw volume.failure(error)
+    }
+    return next
+  }
+
+  /// Nil unless `stored` is a claim. Throws `operationReused` for the claim of another request.
+  private func claimedGeneration(_ stored: StoredResult?, _ operation: IdentifiedOperation)
+    async throws(FilesystemError) -> Generation?
+  {
+    guard let stored, let generation = stored.claimedGeneration else { return nil }
+    try await self.digests.requireMatch(stored.requestDigest, operation)
+    return generation
+  }
+
+  private func file(in stored: StoredResult?, _ operation: IdentifiedOperation) async throws(FilesystemError)
+    -> FileID??
+  {
+    guard let stored else { return nil }
+    // Another cluster holds a claim only if the client has used the session at that cluster's nodes, too.
+    if stored.isCancellation || stored.claimedGeneration != nil { throw .sector(.operationTooOld) }
+    try await self.digests.requireMatch(stored.requestDigest, operation)
+    return .some(Self.decode(stored.result[...]))
   }
 
   /// Encodes the inode that an operation was about; empty for a removal.
@@ -116,7 +218,26 @@ struct OperationResults: Sendable {
 
   static func decode(_ bytes: ArraySlice<UInt8>) -> FileID? {
     guard bytes.count == Self.fileByteCount else { return nil }
-    func number(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
-    return FileID(generation: Generation(number(bytes.prefix(8))), inode: InodeNumber(number(bytes.suffix(8))))
+    return FileID(
+      generation: Generation(bytes.prefix(8).bigEndianNumber), inode: InodeNumber(bytes.suffix(8).bigEndianNumber))
   }
+}
+
+// The result of an applied operation has 0 or 16 bytes. A cancellation has 1, and a claim has the 8 of a generation.
+extension StoredResult {
+  fileprivate static let cancellation: StoredResult = StoredResult([0], requestDigest: [])
+
+  fileprivate init(claiming generation: Generation, _ requestDigest: [UInt8]) {
+    self.init(withUnsafeBytes(of: generation.rawValue.bigEndian, Array.init), requestDigest: requestDigest)
+  }
+
+  fileprivate var isCancellation: Bool { self.result == Self.cancellation.result }
+
+  fileprivate var claimedGeneration: Generation? {
+    self.result.count == 8 ? Generation(self.result[...].bigEndianNumber) : nil
+  }
+}
+
+extension ArraySlice<UInt8> {
+  fileprivate var bigEndianNumber: UInt64 { self.reduce(0) { $0 << 8 | UInt64($1) } }
 }

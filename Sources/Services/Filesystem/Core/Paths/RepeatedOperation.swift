@@ -81,30 +81,20 @@ struct RepeatedOperation: Sendable {
     return try await self.describe(file, visible: inode)
   }
 
-  /// The answer if the operation was applied in another cluster than that of the file at `place`; nil if not.
+  /// The answer if the operation was applied. If not, this returns nil, and claims the cluster of `inode` for it.
   ///
-  /// Two clusters store the files of a site's top directory. An earlier attempt may have created the name, or changed a
-  /// file that has been replaced since. A first attempt asks no cluster, so it works while the parent is unreachable.
-  func answer(elsewhereThanAt place: ResolvedPath) async throws(FilesystemError) -> FileInfo? {
-    guard self.request.mayBeApplied, let present = place.found?.state else { return nil }
-    for generation in place.otherGenerations where generation != self.core.sectors.generation {
-      if let file = try await self.core.results.find(self.request.identifiedOperation, in: generation) {
-        return try await self.describe(file, visible: present).seen(by: self.request.caller, place.access)
-      }
+  /// - Parameters:
+  ///   - inode: the file or directory that this attempt would change.
+  ///   - id: gets the id that the commit must complete.
+  func answer(orClaim inode: InodeState, as id: inout OperationID?) async throws(FilesystemError) -> FileInfo? {
+    guard !self.request.isForOpenFile, var operation = self.request.identifiedOperation else {
+      return try await self.answer(at: inode)
     }
+    if let file = try await self.core.results.findOrClaim(&operation, changing: inode.fileID) {
+      return try await self.describe(file, visible: inode)
+    }
+    id = operation.id
     return nil
-  }
-
-  /// Copies the result from `generation` to this node's cluster, if another attempt might look only there.
-  ///
-  /// A first attempt that arrives after its retry does not ask the parent cluster. A retry does not ask a cluster below
-  /// once that is drained.
-  func copyResult(about file: FileID, from generation: Generation) async {
-    guard generation != self.core.sectors.generation, let operation = self.request.identifiedOperation,
-      !self.request.isFirstAttempt || generation != self.core.home.fileID.generation
-    else { return }
-    // The change is made, so a failure must not be reported.
-    try? await self.core.results.store(operation, about: file)
   }
 
   /// The answer if the operation was applied; nil if not. The request's path need not exist.
@@ -131,17 +121,6 @@ struct RepeatedOperation: Sendable {
   func answer(insteadOf refusal: FilesystemError) async throws(FilesystemError) -> FileInfo {
     guard refusal.dependsOnPath, let info = try await self.answer() else { throw refusal }
     return info
-  }
-}
-
-extension ResolvedPath {
-  /// The generations, besides that of the found file, that can store a file of this name. Only a site's top directory
-  /// has one.
-  var otherGenerations: [Generation] {
-    guard let directory = self.parentWithinHome, let present = self.found?.state else { return [] }
-    let serving: Generation? = directory.lastCachedVersion?.record.attributes.part.servedByGeneration
-    let candidates: [Generation?] = [directory.fileID.generation, serving]
-    return candidates.compactMap(\.self).filter { $0 != present.fileID.generation }
   }
 }
 

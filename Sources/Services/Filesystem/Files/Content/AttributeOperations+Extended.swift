@@ -70,7 +70,9 @@ extension AttributeOperations {
     _ change: ExtendedAttributes.Change, of name: String, in record: InodeRecord, _ inode: InodeState,
     _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo? {
-    if let info = try await RepeatedOperation(request, in: self.core).answer(at: inode) { return info }
+    var request: OperationContext = request
+    let repeated: RepeatedOperation = RepeatedOperation(request, in: self.core)
+    if let info = try await repeated.answer(orClaim: inode, as: &request.operation) { return info }
     var values = try Self.decryptExtendedAttributes(of: inode, record)
     try values.apply(change, to: name)
     var edit = Edit(self.core, caller: request.caller)

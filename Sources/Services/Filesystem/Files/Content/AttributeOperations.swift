@@ -66,7 +66,9 @@ package struct AttributeOperations: Sendable {
     if let access = change.access, access.count > RecordLimits.accessEntriesMax {
       throw .tooLarge("access", limit: RecordLimits.accessEntriesMax, found: access.count)
     }
-    if let info = try await RepeatedOperation(request, in: self.core).answer(at: inode) { return info }
+    var request: OperationContext = request
+    let repeated: RepeatedOperation = RepeatedOperation(request, in: self.core)
+    if let info = try await repeated.answer(orClaim: inode, as: &request.operation) { return info }
     try await self.core.requireMaySetAttributes(change, of: record, pathAccess, mayWrite: mayWrite, request)
     var edit = Edit(self.core, caller: request.caller)
     edit.mayShareCommit = true

@@ -55,8 +55,6 @@ package struct FileWrites: Sendable {
           path, for: request.caller, follow: true, rotating: .ofDirectoriesAndFile)
       else { return nil }
       try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
-      let repeated: RepeatedOperation = RepeatedOperation(request, in: self.core)
-      if let info = try await repeated.answer(elsewhereThanAt: place) { return info }
       guard state.type != .directory else { throw .isDirectory }
       guard state.type == .file else { throw .notRegularFile(known.record) }
       guard file == nil || file == state.fileID else {
@@ -69,6 +67,12 @@ package struct FileWrites: Sendable {
         return info.seen(by: request.caller, place.access)
       }
       let emptying: Emptying? = change.keepsContent(request) ? try await Emptying(at: place, self.trash, request) : nil
+      // Across clusters, the version gets its name before the commit that would recognize a retry.
+      if emptying != nil, state.fileID.generation != place.parentWithinHome?.fileID.generation,
+        let info = try await RepeatedOperation(request, in: self.core).answer(at: state)
+      {
+        return info.seen(by: request.caller, place.access)
+      }
       let outcome: Outcome = try await self.changeContent(state, change, emptying, place.access, request) {
         record throws(FilesystemError) in
         // The file may have lost its name meanwhile. `Emptying` checks that itself, and can change the links part.
@@ -77,9 +81,7 @@ package struct FileWrites: Sendable {
         }
         try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
       }
-      guard let info = outcome.info else { return nil }
-      await repeated.copyResult(about: info.fileID, from: state.fileID.generation)
-      return info.seen(by: request.caller, place.access)
+      return outcome.info?.seen(by: request.caller, place.access)
     }
   }
 
@@ -95,7 +97,11 @@ package struct FileWrites: Sendable {
     let lock: LockRequest = LockRequest(
       holder: .random(), kind: .exclusive, range: 0..<UInt64.max, owner: try request.writingPrincipal())
     guard try await self.handles.conflictingLock(against: lock, on: record.fileID) == nil else { return nil }
-    if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) { return info }
+    var request: OperationContext = request
+    let repeated: RepeatedOperation = RepeatedOperation(request, at: path, in: self.core)
+    if let info = try await repeated.answer(orClaim: place.parentWithinHome ?? state, as: &request.operation) {
+      return info
+    }
     do throws(FilesystemError) { return try await self.replaceByEmpty(path, self.trash, request) } catch {
       // Emptying in place needs no space, and no change of the directory.
       guard error.mayBeCausedByKeeping || error == .fileChanged || error == .permissionDenied else { throw error }
@@ -158,7 +164,9 @@ package struct FileWrites: Sendable {
     _ access: PathAccess, _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> Outcome? {
     try request.droppable?.dropIfAbandoned()
-    if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) { return .done(info) }
+    var request: OperationContext = request
+    let repeated: RepeatedOperation = RepeatedOperation(request, in: self.core)
+    if let info = try await repeated.answer(orClaim: state, as: &request.operation) { return .done(info) }
     guard let known = try await self.core.newestVersion(state) else { return .fileRemoved }
     try judge(known.record)
     if wanted.isNeedlessEnlargement(in: known.record.content.part) {
