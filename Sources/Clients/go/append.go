@@ -38,9 +38,7 @@ func appendStep(ctx context.Context, a *attempt, data []byte) error {
 	if err != nil {
 		return err
 	}
-	header := &blocktreev1.WriteHeader{
-		Path: a.path, WriteMode: blocktreev1.WriteMode_WRITE_MODE_APPEND, Operation: a.id, IsFirstAttempt: a.isFirst,
-	}
+	header := &blocktreev1.WriteHeader{Path: a.path, WriteMode: blocktreev1.WriteMode_WRITE_MODE_APPEND, Operation: a.id}
 	// The total also completes a write without data.
 	total := uint64(len(data))
 	err = stream.Send(&blocktreev1.WriteRequest{Header: header, Data: data, TotalByteCount: &total})

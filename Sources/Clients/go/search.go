@@ -87,8 +87,6 @@ type attempt struct {
 	// The path to ask for: symbolic links may have led elsewhere.
 	path string
 	id   *blocktreev1.OperationId
-	// Whether no earlier attempt can have been performed.
-	isFirst bool
 	// To be set when the process may have received the whole request.
 	isSent bool
 	// To be set when the error is not the process's, and ends the operation.
@@ -459,7 +457,7 @@ func (s *search) attempt(ctx context.Context, process *process) (*attempt, error
 			return answer.GetSession(), err
 		})
 	}
-	attempt.id, attempt.isFirst = s.id, !s.isUncertain
+	attempt.id = s.id
 	return attempt, err
 }
 

@@ -264,16 +264,12 @@ extension Client {
     _ request: Request, _ send: (Request, NodeConnection, CallOptions) async throws -> Result
   ) async throws -> Result {
     try await request.performRouted(by: self.core, timeout: self.timeout) { routed, attempt in
-      var attempts: ChangeAttempts = ChangeAttempts()
       func call(_ id: Blocktree_V1_OperationId?, _ connection: NodeConnection, _ options: CallOptions) async throws
         -> Result
       {
-        try await attempts.make { (isFirst: Bool) async throws -> Result in
-          var numbered: Request = routed.call as? Request ?? request
-          numbered.id = id
-          numbered.markAttempt(isFirst: isFirst)
-          return try await send(numbered, connection, options)
-        }
+        var numbered: Request = routed.call as? Request ?? request
+        numbered.id = id
+        return try await send(numbered, connection, options)
       }
       guard !request.takesOperationID else { return try await attempt.callWithOperationID(call) }
       return try await attempt.call(isRepeatable: { !request.isMutation }) { try await call(nil, $0, $1) }

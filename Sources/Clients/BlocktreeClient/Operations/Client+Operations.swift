@@ -32,16 +32,12 @@ extension Client {
     }
     // Only the leader accepts changes in a stream.
     let first: FirstChange? = streams == nil && attempt.cluster.choosesByDistance ? FirstChange(attempt.cluster) : nil
-    var attempts: ChangeAttempts = ChangeAttempts()
     let result = try await attempt.callWithOperationID(
       asFirst: first, isRepeatable: { $0 != nil || request.isRepeatable }
     ) { id, connection, options in
-      try await attempts.make { (isFirst: Bool) async throws -> FileMessage.Outcome in
-        var numbered: FileRequest = request
-        numbered.id = id
-        numbered.call.markAttempt(isFirst: isFirst)
-        return try await numbered.send(over: connection, options, streams)
-      }
+      var numbered: FileRequest = request
+      numbered.id = id
+      return try await numbered.send(over: connection, options, streams)
     }
     return FileResponse(result: result)
   }

@@ -117,7 +117,6 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
   }
   /// A write to an open file gets its id from ``OpenFile``.
   var takesOperationID: Bool { self.header.openFile.isEmpty }
-  mutating func markAttempt(isFirst: Bool) { self.header.isFirstAttempt = isFirst && !self.header.writesWholeFile }
   private var writesWholeFile: Bool { self.header.writesWholeFile }
   var transferByteCount: Int { self.data.count + 256 }
   var messageByteCount: Int { self.data.count + 256 }
@@ -150,7 +149,6 @@ extension Blocktree_V1_WriteHeader {
 
 extension Blocktree_V1_TruncateRequest: FileChange, FileTargetCall, OpenFileMessage {
   var sessionOperation: Blocktree_V1_FilesystemOperation.OneOf_Operation { .truncate(self) }
-  mutating func markAttempt(isFirst: Bool) { self.isFirstAttempt = isFirst }
 
   /// Truncating to nothing counts as replacing.
   mutating func skipTrashForReplaced() { self.permanent = self.size == 0 }

@@ -24,8 +24,6 @@ protocol FileCall: FileMessage {
   /// need none.
   var takesOperationID: Bool { get }
   var id: Blocktree_V1_OperationId? { get set }
-  /// Tells the node whether no earlier attempt with this id can have been applied.
-  mutating func markAttempt(isFirst: Bool)
 
   /// Sets the files, in the order of the operation's paths.
   mutating func setFileReferences(_ places: [PathAndFileID])
@@ -52,7 +50,6 @@ protocol FileCall: FileMessage {
 extension FileCall {
   mutating func skipTrashForReplaced() {}
   mutating func skipTrash() { self.skipTrashForReplaced() }
-  mutating func markAttempt(isFirst: Bool) {}
   mutating func applyTrashRule(minimumAge seconds: UInt32) {}
   mutating func requestTrashingWithoutRule(for seconds: UInt32) {}
   mutating func setOrigin(_ origin: RequestOrigin) {}

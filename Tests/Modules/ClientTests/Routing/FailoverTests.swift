@@ -426,16 +426,6 @@ struct FailoverTests {
     }
   }
 
-  @Test("An append is called the first attempt until a response is lost")
-  func firstAppend() async throws {
-    try await MockCluster.run { cluster in
-      cluster.state.withLock { $0.diesAfterApplying = true }
-      try await cluster.withClient { client in _ = try await client.writeBytes([1], to: "/file", .append) }
-      let flags = cluster.state.withLock { $0.uploadHeaders.map(\.isFirstAttempt) }
-      #expect(flags == [true, false])
-    }
-  }
-
   @Test("A large file that is replaced stays in the trash as long as a small one")
   func trashRetention() async throws {
     try await MockCluster.run(1) { cluster in

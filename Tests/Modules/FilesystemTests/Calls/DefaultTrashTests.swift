@@ -76,11 +76,11 @@ struct DefaultTrashTests {
     for file in ["/site/kept", "/site/scratch"] { try await sender.filesystem.put(file, Self.former) }
     // Reading a file caches its name.
     for file in ["/site/kept", "/site/scratch"] { _ = try await sender.filesystem.get(file) }
-    let plain = "truncate { path: '/site/kept' is_first_attempt: true ID }"
+    let plain = "truncate { path: '/site/kept' ID }"
     parent.cutOff()
     await #expect(throws: FilesystemError.parentUnreachable) { try await sender.send(plain) }
     #expect(try await sender.filesystem.get("/site/kept") == Self.former)
-    try await sender.send("truncate { path: '/site/scratch' permanent: true is_first_attempt: true ID }", id: 2)
+    try await sender.send("truncate { path: '/site/scratch' permanent: true ID }", id: 2)
     #expect(try await sender.filesystem.get("/site/scratch").isEmpty)
 
     parent.open()

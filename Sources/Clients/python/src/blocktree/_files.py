@@ -59,7 +59,6 @@ def append_step(
 ) -> fs.FileInfo:
     def send(connection: Connection, path: str, operation: OperationId | None, left: float) -> fs.FileInfo:
         header = fs.WriteHeader(path=path, write_mode=fs.WRITE_MODE_APPEND, exact_mode=mode, operation=operation)
-        header.is_first_attempt = not patience.may_be_done
         request: fs.WriteRequest = fs.WriteRequest(header=header, data=data, total_byte_count=len(data))
         return connection.call(APPEND)(iter([request]), timeout=left + len(data) / RATE_MIN).info
 

@@ -91,7 +91,7 @@ extension Blocktree_V1_OpenFileRequest: IdentifiedRequest {
 extension Blocktree_V1_TruncateRequest: IdentifiedRequest {
   mutating func clearAttemptFields() {
     self.known.clearHints(beside: self.path)
-    (self.openFile, self.isFirstAttempt) = ("", false)
+    self.openFile = ""
   }
 }
 

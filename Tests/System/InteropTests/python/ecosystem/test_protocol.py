@@ -43,9 +43,6 @@ class Node(stubs.FilesystemServiceServicer):
         self.calls: list[str] = self.announcer.calls
         #: How many more calls fail because there is no leader.
         self.election: float = 0
-        #: The reasons with which the next writes fail, and `is_first_attempt` of each write.
-        self.write_failures: list[str] = []
-        self.first_attempts: list[bool] = []
         self.members: list[dict[str, Any]] = []
         self.server: grpc.Server = grpc.server(ThreadPoolExecutor(4), interceptors=[self.announcer])
         stubs.add_FilesystemServiceServicer_to_server(self, self.server)
@@ -79,14 +76,6 @@ class Node(stubs.FilesystemServiceServicer):
 
     def Remove(self, request: Any, context: Any) -> Any:
         return fs.RemoveResponse()
-
-    def Write(self, requests: Any, context: Any) -> Any:
-        self.first_attempts.append(next(requests).header.is_first_attempt)
-        if self.write_failures:
-            code: grpc.StatusCode = grpc.StatusCode.UNAVAILABLE
-            context.set_trailing_metadata(to_trailers(make_error("", code, self.write_failures.pop(0)), code))
-            context.abort(code, "The write has failed.")
-        return fs.WriteResponse()
 
 
 @pytest.fixture
@@ -192,15 +181,6 @@ def test_a_needed_answer_replaces_the_health_check(start: Callable[..., Node], n
         OPERATIONS[first](domain)
         domain.remove("/file")
     assert node.calls.count("Check") == checks
-
-
-def test_an_append_is_the_first_attempt_until_it_may_be_done(start: Callable[..., Node]) -> None:
-    node: Node = start(PROTOCOL)
-    node.write_failures = ["NOT_LEADER", "NOT_SERVING", "NOT_LEADER"]
-    with connect(node) as domain:
-        domain.append("/file", b"a")
-        domain.append("/file", b"")
-    assert node.first_attempts == [True, True, False, False, True]
 
 
 def test_a_connection_is_checked_once(start: Callable[..., Node]) -> None:
