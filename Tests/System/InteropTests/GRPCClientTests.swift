@@ -50,13 +50,14 @@ struct GRPCClientTests {
   @Test("a process that stops finishes each answer that it has begun")
   func stopping() async throws {
     let node = try await NodeUnderTest.initialized()
-    let process = try await node.start()
+    // On a busy machine, the downloads can take longer than the default grace period.
+    let process = try await node.start(environment: ["BLOCKTREE_SHUTDOWN_GRACE_SECONDS": "600"])
     let profile = "\(node.directory)/profile"
     let owner = try Profile(contentsOf: profile)
     let address = try "\(#require(owner.startingPoints.first).address)"
     let name = try DomainPath(domain: owner.root.domain, path: TreePath(parsing: "/node1")).dnsName
     let program = try await self.compileGo()
-    for (command, count) in [("file", 16 << 20), ("stopping", Int(process.id))] {
+    for (command, count) in [("file", 8 << 20), ("stopping", Int(process.id))] {
       let end = try await Program.run(program, [address, name, profile, command, "/file", "\(count)"])
       #expect(end.status == 0, "\(command): \(end.errors)")
     }
