@@ -3,7 +3,7 @@
 /// The release of this library.
 public enum Release {
   /// Semantic version, shared by all programs and libraries of a release.
-  public static let version = "1.5.0"
+  public static let version = "2.0.0"
 
   /// The release as programs report it: the version, and in packaged programs also `+` and the commit.
   package static let name: String = {

@@ -38,7 +38,7 @@ from ._snapshot import Snapshot
 from ._transaction import Transaction
 from ._watch import Watch
 
-__version__ = "1.5.0"
+__version__ = "2.0.0"
 
 __all__ = [
     "AlreadyExists",
