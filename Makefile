@@ -70,17 +70,17 @@ build-basic-tests:
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
 	scripts/build-tests $$(scripts/basic-modules)
 
-# With QUICK=1, random tests use fixed seeds, and slow ones only a few. That is the default without a FILTER.
+# With QUICK=1, seeds are fixed, and slow tests run only some seeds or cases. That is the default without a FILTER.
 QUICK ?= $(if $(value FILTER),0,1)
 
 .PHONY: test
 test: $(if $(value FILTER),build-tests,build-basic-tests)
-test: ## Runs the module tests and the end-to-end tests, or those that FILTER names. QUICK=0 draws new seeds.
+test: ## Runs the module tests and the end-to-end tests, or those that FILTER names. QUICK=0 runs all their cases.
 	BLOCKTREE_QUICK=$(QUICK) scripts/test '$(or $(value FILTER),--basic)'
 
 .PHONY: test-system
 test-system: test-tools build-tests ## Runs all other tests: clusters, mounts, browsers, other languages, simulations.
-	scripts/test '$(or $(value FILTER),--system)'
+	BLOCKTREE_QUICK=$(QUICK) scripts/test '$(or $(value FILTER),--system)'
 
 # The checks run side by side, so the tools that they share are installed first.
 .PHONY: lint

@@ -8,7 +8,7 @@ import Testing
 struct RollbackWorldTests {
   @Test("No write is lost, no other member is accused, and the cluster serves and becomes idle", arguments: [2, 3, 5])
   func rollback(voters: Int) async {
-    let seeds = Seeds.first(1_000)
+    let seeds = Seeds.first(1_000, quick: 150)
     let outcomes = await inTheBackground { seeds.map { RollbackStory.run(voters: voters, seed: $0) } }
     for (seed, outcome) in zip(seeds, outcomes) {
       #expect(outcome.failure == nil, "repeat it with BLOCKTREE_SEED=\(seed)")

@@ -3,6 +3,7 @@
 package import Foundation
 private import Signals
 import Synchronization
+import Testing
 
 /// A child process. Its output goes to files: the program never waits for a reader, and all output is there at the end.
 ///
@@ -39,6 +40,7 @@ package final class Program: Sendable {
   private static let mark = "STARTED_BY_TEST"
 
   package let id: Int32
+  private let test: Test.ID? = Test.current?.id
   private let scratch: Scratch
   private let log: String
   private let input: FileHandle
@@ -142,7 +144,9 @@ package final class Program: Sendable {
   private var status: Int32? {
     self.state.withLock { state in
       var status: Int32 = 0
-      if state.status == nil, waitpid(self.id, &status, WNOHANG) == self.id {
+      var usage: rusage = rusage()
+      if state.status == nil, wait4(self.id, &status, WNOHANG, &usage) == self.id {
+        if let test { Timed.record(usage, for: test) }
         let signal = status & 0x7f
         state.status = signal == 0 ? status >> 8 & 0xff : -signal
       }

@@ -7,19 +7,18 @@ package import Testing
 ///
 /// `BLOCKTREE_SEED` in the environment makes all tests use this seed alone, to repeat one case of a test.
 /// `BLOCKTREE_SOAK=n` runs n times as many seeds as usual. Tests without a seed argument still run once.
-/// A slow test also names a `quick` number of seeds, which applies unless `BLOCKTREE_QUICK=0`.
+/// A slow test also names a `quick` number of seeds, for ``Quick`` runs.
 package enum Seeds {
   private static let variable = "BLOCKTREE_SEED"
   private static let environment = ProcessInfo.processInfo.environment
 
   static let wanted = Self.environment[Self.variable].flatMap { UInt64($0) }
-  /// The seed of this run. `scripts/test` draws a new one unless the run is quick.
+  /// The seed of this run. CI and runs that are not quick draw a new one.
   static let run: UInt64 = Self.environment["BLOCKTREE_RUN_SEED"].flatMap { UInt64($0) } ?? 1
   private static let factor = Soak.factor ?? 1
-  private static let isQuick = !Soak.isOn && Self.environment["BLOCKTREE_QUICK"] != "0"
 
   private static func count(_ usual: Int, quick: Int?) -> UInt64 {
-    UInt64(self.isQuick ? quick ?? usual : usual * max(1, self.factor))
+    UInt64(Quick.isOn ? quick ?? usual : usual * max(1, self.factor))
   }
 
   /// The numbers from 1, which are the same in each run.

@@ -6,27 +6,30 @@ package import Testing
 /// Records how long each test without arguments takes, not counting the wait for its turn. swift-testing reports that
 /// only for tests with arguments. `scripts/test` names the file, and prints the slowest tests.
 package struct Timed: SuiteTrait, TestTrait, TestScoping {
-  /// The environment variable with the path of the file. Each test appends a line: seconds, and its name.
-  private static let variable = "BLOCKTREE_TEST_TIMES"
+  /// The file to which each test appends lines: the kind of time, seconds, and its name.
+  private static let path: String? = ProcessInfo.processInfo.environment["BLOCKTREE_TEST_TIMES"]
 
   package var isRecursive: Bool { true }
 
   package func provideScope(
     for test: Test, testCase: Test.Case?, performing function: @concurrent @Sendable () async throws -> Void
   ) async throws {
-    guard let path = ProcessInfo.processInfo.environment[Self.variable], !test.isParameterized else {
-      return try await function()
-    }
     let start = ContinuousClock.now
-    defer {
-      let line = Data("\((ContinuousClock.now - start) / .seconds(1)) \(test.id)\n".utf8)
-      // The line is written at once, so that lines of other processes do not mix with it.
-      if let file = fopen(path, "a") {
-        _ = line.withUnsafeBytes { fwrite($0.baseAddress, 1, $0.count, file) }
-        fclose(file)
-      }
-    }
+    defer { if !test.isParameterized { Self.append("clock", (ContinuousClock.now - start) / .seconds(1), test.id) } }
     try await function()
+  }
+
+  /// Records the processor time of a program that a test has started.
+  static func record(_ usage: rusage, for test: Test.ID) {
+    let time: Duration = Duration(usage.ru_utime) + Duration(usage.ru_stime)
+    Self.append("processor", time / .seconds(1), test)
+  }
+
+  private static func append(_ kind: String, _ seconds: Double, _ test: Test.ID) {
+    guard let path = Self.path, let file = fopen(path, "ae") else { return }
+    // The line is written at once, so that lines of other processes do not mix with it.
+    fputs("\(kind) \(seconds) \(test)\n", file)
+    fclose(file)
   }
 }
 

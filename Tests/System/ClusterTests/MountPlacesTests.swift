@@ -14,7 +14,7 @@ struct MountPlacesTests {
   @Test(
     "programs use both mounts as one folder, and each file as one", arguments: [.twoFolders, .oneFile] as [MountJobs])
   func jobs(_ scripts: MountJobs) async throws {
-    let jobs = scripts.names
+    let jobs = Quick.sample(4, of: scripts.names)
     try #require(!jobs.isEmpty)
     try await Self.withFolders { cluster, one, other in
       for job in jobs {

@@ -42,9 +42,11 @@ struct NodeProofTests {
 
   @Test(
     "no client is locked out of a working cluster", .needs("gcc"),
-    arguments: [
-      "lone_node", "off_for_a_year", "site_without_uplink", "clocks_a_month_apart", "read_only_profile",
-      "profile_of_1_5",
-    ])
+    arguments: Quick.sample(
+      2,
+      of: [
+        "lone_node", "off_for_a_year", "site_without_uplink", "clocks_a_month_apart", "read_only_profile",
+        "profile_of_1_5",
+      ]))
   func lockouts(_ scenario: String) async throws { try await self.run("lockouts.py", scenario) }
 }

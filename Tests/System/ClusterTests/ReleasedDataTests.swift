@@ -20,7 +20,7 @@ struct ReleasedDataTests {
 
   @Test(
     "the data can be read, changed, backed up and restored", .needs("gcc", "jq", "xz"),
-    arguments: ReleasedDataTests.archives)
+    arguments: Quick.sample(2, of: ReleasedDataTests.archives))
   func opens(archive: String) async throws {
     try await Program.succeed("\(Self.folder)/check-set", [Built.programs, "\(Self.folder)/\(archive)"])
   }

@@ -28,6 +28,6 @@ struct RestoredKeyTests {
 
   @Test(
     "a restore keeps the newer data of other members, and each printed way on works",
-    arguments: ["accept", "give_up", "storage_only"])
+    arguments: Quick.sample(1, of: ["accept", "give_up", "storage_only"]))
   func leftOut(_ scenario: String) async throws { try await self.run("left_out.py", scenario) }
 }

@@ -7,7 +7,9 @@ import Testing
   "A guest in a private domain", .needsMake, .needs("python", "mounts", "rsync", "xz"), .timeLimit(.minutes(15)), .timed
 )
 struct GuestTests {
-  @Test("a guest of one album learns and changes nothing else", arguments: ["root", "site", "released"])
+  @Test(
+    "a guest of one album learns and changes nothing else",
+    arguments: Quick.sample(1, of: ["root", "site", "released"]))
   func learnsNothing(place: String) async throws {
     let scratch = try Scratch()
     defer { withExtendedLifetime(scratch) {} }

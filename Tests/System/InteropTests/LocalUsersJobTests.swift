@@ -10,7 +10,9 @@ import Testing
 struct LocalUsersJobTests {
   private static let jobs = MountJobs.localUsers.names
 
-  @Test("the folder behaves like a disk", arguments: jobs, usually([[]], soak: [[], ["--cache", "1"]]))
+  @Test(
+    "the folder behaves like a disk", arguments: Quick.sample(6, of: jobs),
+    usually([[]], soak: [[], ["--cache", "1"]]))
   func job(name: String, options: [String]) async throws {
     let profile = try "\(Scene.current.directory)/node/profile"
     try await MountedFolder.with("/", profile: profile, ["--local-users", "--dev"] + options) { folder in

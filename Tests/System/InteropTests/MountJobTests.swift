@@ -11,7 +11,7 @@ import Testing
 struct MountJobTests {
   private static let jobs = MountJobs.oneFolder.names
 
-  @Test("a mounted folder is a filesystem to real programs", arguments: jobs)
+  @Test("a mounted folder is a filesystem to real programs", arguments: Quick.sample(6, of: jobs))
   func job(name: String) async throws {
     try await MountedFolder.with("/", profile: "\(Scene.current.directory)/node/profile") { folder in
       let end = try await MountJobs.oneFolder.run(name, in: folder)

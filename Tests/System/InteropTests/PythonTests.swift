@@ -64,7 +64,7 @@ extension OtherLanguageTests {
       #expect(try await Scene.current.checks("package.py") == Self.checks)
     }
 
-    @Test("the package works with forks, file objects and fsspec", arguments: Workplace.allCases)
+    @Test("the package works with forks, file objects and fsspec", arguments: Quick.sample(1, of: Workplace.allCases))
     func ecosystem(top: Workplace) async throws {
       let scene = try top.scene
       var environment = scene.pythonEnvironment

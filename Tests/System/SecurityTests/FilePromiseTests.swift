@@ -15,7 +15,7 @@ import Testing
   private static let users: [String] = ["/ann", "/team/bob", "/team/cat"]
 
   @Test func closedContentStaysClosedAndCommandsDoWhatTheyReport() async throws {
-    let seeds: [UInt64] = Seeds.first(Self.seedCount)
+    let seeds: [UInt64] = Seeds.first(Self.seedCount, quick: 4)
     for start in stride(from: 0, to: seeds.count, by: Self.seedsPerNodeMax) {
       try await Self.run(seeds[start...].prefix(Self.seedsPerNodeMax))
     }

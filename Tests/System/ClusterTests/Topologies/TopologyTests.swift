@@ -45,7 +45,9 @@ struct TopologyTests {
     Difference(check: .publicLinks, topologies: [.keyIsolatedSite], reason: .noKey, text: "copy the file"),
   ]
 
-  @Test("a folder behaves as on a lone node, except for the listed differences", arguments: Topology.allCases)
+  @Test(
+    "a folder behaves as on a lone node, except for the listed differences",
+    arguments: Quick.sample(3, of: Topology.allCases))
   func everydayWork(in topology: Topology) async throws {
     try await topology.with { folder in
       for check in TopologyCheck.allCases {

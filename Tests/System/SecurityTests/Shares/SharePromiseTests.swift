@@ -9,7 +9,7 @@ import Testing
 extension FilePromiseTests {
   /// `BLOCKTREE_SOAK=10` runs 1,000 seeds.
   @Test func sharesDevicesAndLinksGiveExactlyThePromisedRights() async throws {
-    let seeds = Seeds.first(usually(16, soak: 100))
+    let seeds = Seeds.first(usually(16, soak: 100), quick: 4)
     var counts: [ShareSituation: Int] = [:]
     // A new quota counts all files of its node, so each node serves only 50 seeds.
     let batches = Dictionary(grouping: seeds) { ($0 &- 1) / 50 }
@@ -32,7 +32,7 @@ extension FilePromiseTests {
       }
     }
     print(ShareSituation.allCases.map { "\($0): \(counts[$0] ?? 0)" }.joined(separator: ", "))
-    let expected = seeds.count >= 1_000 ? ShareSituation.allCases : seeds.count > 1 ? ShareSituation.common : []
+    let expected = seeds.count >= 1_000 ? ShareSituation.allCases : seeds.count >= 16 ? ShareSituation.common : []
     #expect(expected.filter { counts[$0] == nil } == [])
   }
 
