@@ -306,7 +306,7 @@ public nonisolated struct Blocktree_V1_CredentialAnswer: Sendable {
   public var isAbsenceConfirmed: Bool = false
 
   /// Whether the cluster has recorded that a user or device at this path was removed, or got other keys. Only for
-  /// callers that are processes; false from gateways.
+  /// callers that are processes, or operators of the answering node; false from gateways.
   public var hasFormerUser_p: Bool = false
 
   /// For an owner's credential: SHA-256 of each key-agreement key that the owner or the root key has replaced by this

@@ -1276,8 +1276,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
         /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
-        /// > exceptions.
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/guarantees.md lists
+        /// > the exceptions.
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -1336,8 +1336,8 @@ extension Blocktree_V1_FilesystemService {
         /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
         /// > refusal is final: do not use the id again.
         /// > 
-        /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
-        /// > another cluster, such as the names directly in a delegated directory.
+        /// > The call can miss an attempt that changes names or open files in another cluster, such as the names directly in a
+        /// > delegated directory.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
         /// > 
@@ -2289,8 +2289,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
         /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
-        /// > exceptions.
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/guarantees.md lists
+        /// > the exceptions.
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -2349,8 +2349,8 @@ extension Blocktree_V1_FilesystemService {
         /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
         /// > refusal is final: do not use the id again.
         /// > 
-        /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
-        /// > another cluster, such as the names directly in a delegated directory.
+        /// > The call can miss an attempt that changes names or open files in another cluster, such as the names directly in a
+        /// > delegated directory.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
         /// > 
@@ -3304,8 +3304,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
         /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
-        /// > exceptions.
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/guarantees.md lists
+        /// > the exceptions.
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -3365,8 +3365,8 @@ extension Blocktree_V1_FilesystemService {
         /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
         /// > refusal is final: do not use the id again.
         /// > 
-        /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
-        /// > another cluster, such as the names directly in a delegated directory.
+        /// > The call can miss an attempt that changes names or open files in another cluster, such as the names directly in a
+        /// > delegated directory.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
         /// > 
@@ -5857,8 +5857,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
         /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
-        /// > exceptions.
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/guarantees.md lists
+        /// > the exceptions.
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -5927,8 +5927,8 @@ extension Blocktree_V1_FilesystemService {
         /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
         /// > refusal is final: do not use the id again.
         /// > 
-        /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
-        /// > another cluster, such as the names directly in a delegated directory.
+        /// > The call can miss an attempt that changes names or open files in another cluster, such as the names directly in a
+        /// > delegated directory.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
         /// > 
@@ -7356,8 +7356,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
         /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
-        /// > exceptions.
+        /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/guarantees.md lists
+        /// > the exceptions.
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -7446,8 +7446,8 @@ extension Blocktree_V1_FilesystemService {
         /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
         /// > refusal is final: do not use the id again.
         /// > 
-        /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
-        /// > another cluster, such as the names directly in a delegated directory.
+        /// > The call can miss an attempt that changes names or open files in another cluster, such as the names directly in a
+        /// > delegated directory.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
         /// > 
@@ -8837,8 +8837,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
     /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-    /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
-    /// > exceptions.
+    /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/guarantees.md lists
+    /// > the exceptions.
     /// > 
     /// > A holder must follow these rules:
     /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -8917,8 +8917,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
     /// > refusal is final: do not use the id again.
     /// > 
-    /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
-    /// > another cluster, such as the names directly in a delegated directory.
+    /// > The call can miss an attempt that changes names or open files in another cluster, such as the names directly in a
+    /// > delegated directory.
     /// > 
     /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
     /// > 
@@ -10353,8 +10353,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
     /// > directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-    /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
-    /// > exceptions.
+    /// > confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/guarantees.md lists
+    /// > the exceptions.
     /// > 
     /// > A holder must follow these rules:
     /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -10442,8 +10442,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
     /// > refusal is final: do not use the id again.
     /// > 
-    /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
-    /// > another cluster, such as the names directly in a delegated directory.
+    /// > The call can miss an attempt that changes names or open files in another cluster, such as the names directly in a
+    /// > delegated directory.
     /// > 
     /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
     /// > 

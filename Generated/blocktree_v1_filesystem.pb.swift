@@ -1377,9 +1377,9 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {_uniqueStorage()._known = nil}
 
-  /// For a path with `operation`: whether no earlier attempt with this id can have been applied. Without it, an append
-  /// or a write at an offset in a site's top directory needs the parent cluster. With it, a long upload finishes in a
-  /// new session if the node has dropped its session, which happens when the owner opens more than a thousand others.
+  /// For a whole file with `operation`: whether no earlier attempt with this id can have been applied. A long upload
+  /// then finishes in a new session if the node has dropped its session, which happens when the owner opens more than a
+  /// thousand others.
   public var isFirstAttempt: Bool {
     get {_storage._isFirstAttempt}
     set {_uniqueStorage()._isFirstAttempt = newValue}
@@ -2760,92 +2760,70 @@ public nonisolated struct Blocktree_V1_CopyResponse: Sendable {
 }
 
 /// Asks for a new size.
-public nonisolated struct Blocktree_V1_TruncateRequest: @unchecked Sendable {
+public nonisolated struct Blocktree_V1_TruncateRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The path of the file. Symbolic links are followed.
-  public var path: String {
-    get {_storage._path}
-    set {_uniqueStorage()._path = newValue}
-  }
+  public var path: String = String()
 
   /// The new size in bytes, at most 2^50.
-  public var size: UInt64 {
-    get {_storage._size}
-    set {_uniqueStorage()._size = newValue}
-  }
+  public var size: UInt64 = 0
 
   /// For size 0: whether to delete the content, instead of keeping it as a version in the trash.
-  public var permanent: Bool {
-    get {_storage._permanent}
-    set {_uniqueStorage()._permanent = newValue}
-  }
+  public var permanent: Bool = false
 
   /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
-    get {_storage._operation ?? Blocktree_V1_OperationId()}
-    set {_uniqueStorage()._operation = newValue}
+    get {_operation ?? Blocktree_V1_OperationId()}
+    set {_operation = newValue}
   }
   /// Returns true if `operation` has been explicitly set.
-  public var hasOperation: Bool {_storage._operation != nil}
+  public var hasOperation: Bool {self._operation != nil}
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
-  public mutating func clearOperation() {_uniqueStorage()._operation = nil}
+  public mutating func clearOperation() {self._operation = nil}
 
   /// The address of an open file, instead of a path.
-  public var openFile: String {
-    get {_storage._openFile}
-    set {_uniqueStorage()._openFile = newValue}
-  }
+  public var openFile: String = String()
 
   /// The file, or its directory, if the caller has found it before.
   public var known: Blocktree_V1_KnownFile {
-    get {_storage._known ?? Blocktree_V1_KnownFile()}
-    set {_uniqueStorage()._known = newValue}
+    get {_known ?? Blocktree_V1_KnownFile()}
+    set {_known = newValue}
   }
   /// Returns true if `known` has been explicitly set.
-  public var hasKnown: Bool {_storage._known != nil}
+  public var hasKnown: Bool {self._known != nil}
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
-  public mutating func clearKnown() {_uniqueStorage()._known = nil}
+  public mutating func clearKnown() {self._known = nil}
 
   /// If this is not 0: keeps no version of a file of at most 12 bytes, of a temporary file, or of a file whose newest
   /// version is younger than this; see `RenameRequest.minimum_age_seconds`.
-  public var minimumAgeSeconds: UInt32 {
-    get {_storage._minimumAgeSeconds}
-    set {_uniqueStorage()._minimumAgeSeconds = newValue}
-  }
+  public var minimumAgeSeconds: UInt32 = 0
 
   /// The program that a mount acts for.
   public var origin: Blocktree_V1_RequestOrigin {
-    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
-    set {_uniqueStorage()._origin = newValue}
+    get {_origin ?? Blocktree_V1_RequestOrigin()}
+    set {_origin = newValue}
   }
   /// Returns true if `origin` has been explicitly set.
-  public var hasOrigin: Bool {_storage._origin != nil}
+  public var hasOrigin: Bool {self._origin != nil}
   /// Clears the value of `origin`. Subsequent reads from it will return its default value.
-  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
-
-  /// For a path with `operation`: as in WriteHeader.
-  public var isFirstAttempt: Bool {
-    get {_storage._isFirstAttempt}
-    set {_uniqueStorage()._isFirstAttempt = newValue}
-  }
+  public mutating func clearOrigin() {self._origin = nil}
 
   /// Has no effect; see `permanent`.
   ///
   /// NOTE: This field was marked as deprecated in the .proto file.
-  public var toTrash: Bool {
-    get {_storage._toTrash}
-    set {_uniqueStorage()._toTrash = newValue}
-  }
+  public var toTrash: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
-  fileprivate var _storage = _StorageClass.defaultInstance
+  fileprivate var _operation: Blocktree_V1_OperationId? = nil
+  fileprivate var _known: Blocktree_V1_KnownFile? = nil
+  fileprivate var _origin: Blocktree_V1_RequestOrigin? = nil
 }
 
 /// Answers Truncate.
@@ -8205,132 +8183,73 @@ nonisolated extension Blocktree_V1_CopyResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_TruncateRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".TruncateRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}size\0\u{1}operation\0\u{3}open_file\0\u{1}known\0\u{3}to_trash\0\u{3}minimum_age_seconds\0\u{1}origin\0\u{1}permanent\0\u{3}is_first_attempt\0")
-
-  fileprivate class _StorageClass {
-    var _path: String = String()
-    var _size: UInt64 = 0
-    var _permanent: Bool = false
-    var _operation: Blocktree_V1_OperationId? = nil
-    var _openFile: String = String()
-    var _known: Blocktree_V1_KnownFile? = nil
-    var _minimumAgeSeconds: UInt32 = 0
-    var _origin: Blocktree_V1_RequestOrigin? = nil
-    var _isFirstAttempt: Bool = false
-    var _toTrash: Bool = false
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _path = source._path
-      _size = source._size
-      _permanent = source._permanent
-      _operation = source._operation
-      _openFile = source._openFile
-      _known = source._known
-      _minimumAgeSeconds = source._minimumAgeSeconds
-      _origin = source._origin
-      _isFirstAttempt = source._isFirstAttempt
-      _toTrash = source._toTrash
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}size\0\u{1}operation\0\u{3}open_file\0\u{1}known\0\u{3}to_trash\0\u{3}minimum_age_seconds\0\u{1}origin\0\u{1}permanent\0\u{b}is_first_attempt\0\u{c}\u{a}\u{1}")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
-        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._size) }()
-        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
-        case 4: try { try decoder.decodeSingularStringField(value: &_storage._openFile) }()
-        case 5: try { try decoder.decodeSingularMessageField(value: &_storage._known) }()
-        case 6: try { try decoder.decodeSingularBoolField(value: &_storage._toTrash) }()
-        case 7: try { try decoder.decodeSingularUInt32Field(value: &_storage._minimumAgeSeconds) }()
-        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
-        case 9: try { try decoder.decodeSingularBoolField(value: &_storage._permanent) }()
-        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._isFirstAttempt) }()
-        default: break
-        }
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.size) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.openFile) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._known) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.toTrash) }()
+      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.minimumAgeSeconds) }()
+      case 8: try { try decoder.decodeSingularMessageField(value: &self._origin) }()
+      case 9: try { try decoder.decodeSingularBoolField(value: &self.permanent) }()
+      default: break
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      if !_storage._path.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
-      }
-      if _storage._size != 0 {
-        try visitor.visitSingularUInt64Field(value: _storage._size, fieldNumber: 2)
-      }
-      try { if let v = _storage._operation {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-      } }()
-      if !_storage._openFile.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._openFile, fieldNumber: 4)
-      }
-      try { if let v = _storage._known {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-      } }()
-      if _storage._toTrash != false {
-        try visitor.visitSingularBoolField(value: _storage._toTrash, fieldNumber: 6)
-      }
-      if _storage._minimumAgeSeconds != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._minimumAgeSeconds, fieldNumber: 7)
-      }
-      try { if let v = _storage._origin {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-      } }()
-      if _storage._permanent != false {
-        try visitor.visitSingularBoolField(value: _storage._permanent, fieldNumber: 9)
-      }
-      if _storage._isFirstAttempt != false {
-        try visitor.visitSingularBoolField(value: _storage._isFirstAttempt, fieldNumber: 10)
-      }
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if self.size != 0 {
+      try visitor.visitSingularUInt64Field(value: self.size, fieldNumber: 2)
+    }
+    try { if let v = self._operation {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if !self.openFile.isEmpty {
+      try visitor.visitSingularStringField(value: self.openFile, fieldNumber: 4)
+    }
+    try { if let v = self._known {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
+    if self.toTrash != false {
+      try visitor.visitSingularBoolField(value: self.toTrash, fieldNumber: 6)
+    }
+    if self.minimumAgeSeconds != 0 {
+      try visitor.visitSingularUInt32Field(value: self.minimumAgeSeconds, fieldNumber: 7)
+    }
+    try { if let v = self._origin {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+    } }()
+    if self.permanent != false {
+      try visitor.visitSingularBoolField(value: self.permanent, fieldNumber: 9)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_TruncateRequest, rhs: Blocktree_V1_TruncateRequest) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._path != rhs_storage._path {return false}
-        if _storage._size != rhs_storage._size {return false}
-        if _storage._permanent != rhs_storage._permanent {return false}
-        if _storage._operation != rhs_storage._operation {return false}
-        if _storage._openFile != rhs_storage._openFile {return false}
-        if _storage._known != rhs_storage._known {return false}
-        if _storage._minimumAgeSeconds != rhs_storage._minimumAgeSeconds {return false}
-        if _storage._origin != rhs_storage._origin {return false}
-        if _storage._isFirstAttempt != rhs_storage._isFirstAttempt {return false}
-        if _storage._toTrash != rhs_storage._toTrash {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
+    if lhs.path != rhs.path {return false}
+    if lhs.size != rhs.size {return false}
+    if lhs.permanent != rhs.permanent {return false}
+    if lhs._operation != rhs._operation {return false}
+    if lhs.openFile != rhs.openFile {return false}
+    if lhs._known != rhs._known {return false}
+    if lhs.minimumAgeSeconds != rhs.minimumAgeSeconds {return false}
+    if lhs._origin != rhs._origin {return false}
+    if lhs.toTrash != rhs.toTrash {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -609,7 +609,7 @@ type CredentialAnswer struct {
 	// not set this field.
 	IsAbsenceConfirmed bool `protobuf:"varint,5,opt,name=is_absence_confirmed,json=isAbsenceConfirmed,proto3" json:"is_absence_confirmed,omitempty"`
 	// Whether the cluster has recorded that a user or device at this path was removed, or got other keys. Only for
-	// callers that are processes; false from gateways.
+	// callers that are processes, or operators of the answering node; false from gateways.
 	HasFormerUser bool `protobuf:"varint,6,opt,name=has_former_user,json=hasFormerUser,proto3" json:"has_former_user,omitempty"`
 	// For an owner's credential: SHA-256 of each key-agreement key that the owner or the root key has replaced by this
 	// credential's key, directly or through others. Oldest first, and at most 64. Only for callers that are processes;

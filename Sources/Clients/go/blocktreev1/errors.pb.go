@@ -173,6 +173,7 @@ const (
 	// - NESTED: a directory below it has a cluster of its own.
 	// - PROCESSES: remove the processes below it first. Metadata "processes" has up to 16 of them, separated by commas.
 	// - NO_KEY: the nodes of the parent cluster cannot read it, or it is key-isolated, or lies in a directory that is.
+	// - HIDDEN_FILES: a restore has left files in it without a name or key, and the drain would leave them behind.
 	// - SECTOR_SIZE: the clusters have different sector sizes.
 	// - UNDER_WAY: it is being taken back already.
 	// - FINISHING: the drain can only be completed.

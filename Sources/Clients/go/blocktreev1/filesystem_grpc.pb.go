@@ -237,8 +237,8 @@ type FilesystemServiceClient interface {
 	StatFilesystem(ctx context.Context, in *StatFilesystemRequest, opts ...grpc.CallOption) (*StatFilesystemResponse, error)
 	// Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
 	// directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-	// confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
-	// exceptions.
+	// confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/guarantees.md lists
+	// the exceptions.
 	//
 	// A holder must follow these rules:
 	//   - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -265,8 +265,8 @@ type FilesystemServiceClient interface {
 	// before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
 	// refusal is final: do not use the id again.
 	//
-	// The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
-	// another cluster, such as the names directly in a delegated directory.
+	// The call can miss an attempt that changes names or open files in another cluster, such as the names directly in a
+	// delegated directory.
 	//
 	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
 	//
@@ -1109,8 +1109,8 @@ type FilesystemServiceServer interface {
 	StatFilesystem(context.Context, *StatFilesystemRequest) (*StatFilesystemResponse, error)
 	// Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
 	// directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
-	// confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
-	// exceptions.
+	// confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/guarantees.md lists
+	// the exceptions.
 	//
 	// A holder must follow these rules:
 	//   - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
@@ -1137,8 +1137,8 @@ type FilesystemServiceServer interface {
 	// before you report such a refusal. If the operation was applied meanwhile, retry it to get its answer. Otherwise the
 	// refusal is final: do not use the id again.
 	//
-	// The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
-	// another cluster, such as the names directly in a delegated directory.
+	// The call can miss an attempt that changes names or open files in another cluster, such as the names directly in a
+	// delegated directory.
 	//
 	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
 	//
