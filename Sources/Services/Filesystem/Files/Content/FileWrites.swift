@@ -120,13 +120,17 @@ package struct FileWrites: Sendable {
     let outcome: Outcome = try await self.core.retryingPathLookup { () throws(FilesystemError) -> Outcome? in
       let state = try await self.handles.state(toWrite: file)
       var emptying: Emptying?
-      // A removed file has no place, and gets no version. A file stays open here when a gateway comes back.
-      if change.keepsContent(request),
-        let place = try? await self.core.resolvedPath(
-          of: FileReference(file.path, .init(file.fileID)), for: .principal(self.core.identity.path), follow: false,
-          needsMember: true, rotating: .ofDirectories)
-      {
-        emptying = try await Emptying(at: place, self.trash, request)
+      if change.keepsContent(request) {
+        var place: ResolvedPath?
+        do throws(FilesystemError) {
+          place = try await self.core.resolvedPath(
+            of: FileReference(file.path, .init(file.fileID)), for: .principal(self.core.identity.path), follow: false,
+            needsMember: true, rotating: .ofDirectories)
+        } catch {
+          // A removed file has no place, and gets no version. A file stays open here when a gateway comes back.
+          if error.isOutage || error == .contended { throw error }
+        }
+        if let place { emptying = try await Emptying(at: place, self.trash, request) }
       }
       return try await self.changeContent(state, change, emptying, under: lock, file.access, request) { _ in }
     }
