@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import itertools
 import os
+import random
 import re
 import shlex
 import signal
@@ -35,6 +36,7 @@ def main() -> int:
     parser.add_argument("--programs", type=Path, required=True, metavar="DIR", help="the folder of btnode and btrpc")
     parser.add_argument("--only", default="", metavar="PATTERN", help="a regular expression for names of scenarios")
     parser.add_argument("--member", metavar="PATTERN", help="repeat these scenarios as a member of a share")
+    parser.add_argument("--sample", type=int, nargs=2, metavar=("COUNT", "SEED"), help="make only so many of the runs")
     parser.add_argument("--endpoint", type=shlex.split, metavar="DRIVER", help="a driver that uses `btrpc connect`")
     parser.add_argument("drivers", nargs="*", type=shlex.split, metavar="DRIVER", help="a command that starts a driver")
     options = parser.parse_args()
@@ -48,6 +50,10 @@ def main() -> int:
     cells += [(options.endpoint, each) for each in chosen if options.endpoint and each.suits_endpoint]
     if not cells:
         parser.error("name a driver")
+    if options.sample:
+        count, seed = options.sample
+        drawn: list[int] = random.Random(seed).sample(range(len(cells)), min(count, len(cells)))
+        cells = [cells[index] for index in sorted(drawn)]
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     outcomes = []
@@ -56,7 +62,7 @@ def main() -> int:
         os.environ.update(XDG_STATE_HOME=scratch, XDG_DATA_HOME=scratch)
         os.environ["PATH"] = f"{options.programs.resolve()}:{os.environ['PATH']}"
         domains = {}
-        for kind in {scenario.domain for scenario in chosen}:
+        for kind in {scenario.domain for _, scenario in cells}:
             domains[kind] = kind(options.programs.resolve(), Path(scratch, kind.__name__))
             cleanup.callback(domains[kind].close)
             domains[kind].create()

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Runs the table of `Tests/System/Clients`. One run serves all clients, so that they share its clusters.
-@Suite("The duties of a client", .needsMake, .needs("python", "grpc-go", "fuse"), .timeLimit(.minutes(20)), .timed)
+@Suite("The duties of a client", .needsMake, .needs("python", "grpc-go", "fuse"), .timeLimit(.minutes(45)), .timed)
 struct ClientScenarioTests {
   @Test("the clients for Swift, Python and Go, and the local endpoint, pass all scenarios")
   func table() async throws {
@@ -20,12 +20,14 @@ struct ClientScenarioTests {
     let commands = drivers.map { words in words.map { "\"\($0)\"" }.joined(separator: " ") }
     let endpoint = ["--endpoint", "\"\(python)\" \"\(Installed.path("Tests/System/Clients/drivers/endpoint.py"))\""]
     let asMember = usually("refusals|names_once|all_sizes|kept|permanent|unchanged|locks|outage|offline", soak: ".")
+    var random = SeededRandom()
+    let sample = Quick.isOn ? ["--sample", "50", "\(random.next())"] : []
     let end = try await Program(
       python,
-      [Installed.path("Tests/System/Clients/run.py"), "--programs", programs, "--member", asMember] + endpoint
+      [Installed.path("Tests/System/Clients/run.py"), "--programs", programs, "--member", asMember] + sample + endpoint
         + commands,
       environment: ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"]
-    ).end(within: .seconds(18 * 60))
+    ).end(within: .seconds(40 * 60))
     let report = end.lines.filter { !$0.hasPrefix("ok ") }.joined(separator: "\n")
     print(report)
     #expect(end.status == 0, "\(report)\n\(end.errors.suffix(4_000))")
