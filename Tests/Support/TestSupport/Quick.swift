@@ -6,7 +6,7 @@ import Foundation
 package enum Quick {
   package static let isOn: Bool = !Soak.isOn && ProcessInfo.processInfo.environment["BLOCKTREE_QUICK"] != "0"
 
-  /// Returns all cases, or `count` of them in a quick run. The seed of the run chooses these, and they keep their order.
+  /// Returns all cases, or `count` of them in a quick run. The seed of the run chooses these. They keep their order.
   package static func sample<Case>(_ count: Int, of cases: [Case]) -> [Case] {
     guard self.isOn else { return cases }
     var random: SeededRandom = SeededRandom(seed: Seeds.run)
