@@ -427,21 +427,27 @@ package final class Filesystem: Sendable {
     }
     var outcomes: [RequestOutcome] = []
     var room: RoomRequest?
+    var unclaimed: Set<OperationID> = []
     loop: for request in requests {
       if outcomes.count % 8 == 7 { await LongWork.pauseIfNeeded() }
       let before = edit
       do throws(FilesystemError) {
         try request.droppable?.dropIfAbandoned()
-        if let operation = request.operation {
-          if let result = try await self.results.find(operation, in: directory.fileID.generation) {
+        var admitted: IdentifiedOperation?
+        if var operation = request.operation {
+          switch try await self.results.standing(of: &operation, changingNamesIn: directory.fileID) {
+          case .applied(let result):
             outcomes.append(.repeated(result))
             continue
+          case .unclaimed: unclaimed.insert(operation.id)
+          case .admitted: break
           }
           // The batch contains the same operation twice. The second one must wait for the first.
           if edit.operations.contains(where: { $0.id == operation.id }) { throw .contended }
+          admitted = operation
         }
         let file = try await request.work(&edit)
-        try await edit.complete(request.operation, about: file)
+        try await edit.complete(admitted, about: file)
         request.droppable?.noteProposal()
         outcomes.append(.performed(file))
         let own: RoomRequest = edit.roomRequest.take() ?? edit.defaultRoomRequest
@@ -458,7 +464,10 @@ package final class Filesystem: Sendable {
     edit.roomRequest = room
     let committed: [FileID: InodeRecord]
     do throws(FilesystemError) {
-      guard let records = try await self.commit(&edit) else { return nil }
+      let claiming: [Commit.Operation] = edit.operations.filter { unclaimed.contains($0.id) }
+      guard try await self.results.claim(directory.fileID.generation, for: claiming),
+        let records = try await self.commit(&edit)
+      else { return nil }
       committed = records
     } catch {
       if outcomes.count == 1, case .failed(let own) = outcomes[0] { return .done([.failure(own)]) }

@@ -153,6 +153,30 @@ struct TopDirectoryRetryTests {
     }
   }
 
+  @Test(
+    "At a storage-only site, a change of names that has failed before a drain is applied once after it",
+    arguments: [
+      ("remove { path: '/site/d/f' kind: REMOVE_KIND_ANY ID }", nil),
+      ("rename { from: '/site/d/f' to: '/site/d/g' ID }", nil),
+      ("write { header { path: '/site/d/f' ID } data: 'a' }", [97]),
+    ] as [(String, [UInt8]?)], [false, true])
+  func namesDrained(change: (request: String, content: [UInt8]?), wasApplied: Bool) async throws {
+    try await self.with([.sector]) { sender, site in
+      let filesystem = sender.filesystem
+      try await filesystem.makeDirectory("/site/d")
+      try await filesystem.put("/site/d/f", [1])
+      if wasApplied { site.siteGate.loseAnswers() } else { site.siteGate.refuseCommits(.notServing) }
+      await #expect(throws: FilesystemError.sector(.notServing)) { try await sender.send(change.request) }
+      site.siteGate.open()
+      try await site.drain()
+      if !wasApplied { try await sender.send(change.request) }
+      #expect((try? await filesystem.get("/site/d/f")) == change.content)
+      try await filesystem.put("/site/d/f", [2])
+      try await sender.send(change.request)
+      #expect(try await filesystem.get("/site/d/f") == [2])
+    }
+  }
+
   @Test("If the drained site is gone, the outcome is unknown")
   func gone() async throws {
     try await self.with([.sector]) { sender, site in

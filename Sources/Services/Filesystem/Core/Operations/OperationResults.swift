@@ -29,6 +29,15 @@ struct IdentifiedOperation: Sendable {
 struct OperationResults: Sendable {
   let filesystem: Filesystem
 
+  /// Whether an attempt may commit in some cluster.
+  enum Standing {
+    /// An earlier attempt was applied. The inode is nil for a removal.
+    case applied(FileID?)
+    case admitted
+    /// It may commit once the cluster is claimed.
+    case unclaimed
+  }
+
   static let fileByteCount: Int = 16
 
   /// The inode that an operation was about, if the operation was already applied.
@@ -56,22 +65,48 @@ struct OperationResults: Sendable {
   func findOrClaim(_ operation: inout IdentifiedOperation, changing file: FileID) async throws(FilesystemError)
     -> FileID??
   {
-    let own: Generation = self.filesystem.sectors.generation
     while true {
-      var stored: StoredResult? = try await self.stored(operation, in: own)
-      if stored == nil, file.generation != own {
+      switch try await self.standing(of: &operation, in: file.generation) {
+      case .applied(let file): return .some(file)
+      case .admitted: return nil
+      case .unclaimed:
         let digest: [UInt8] = try await self.digests.digest(of: operation, changing: [file])
-        stored = try await self.store(StoredResult(claiming: file.generation, digest), for: operation, in: own)
+        let claim: StoredResult = StoredResult(claiming: file.generation, digest)
+        if try await self.store(claim, for: operation, in: self.filesystem.sectors.generation) == claim { return nil }
       }
-      guard let claimed = try await self.claimedGeneration(stored, operation) else {
-        return try await self.file(in: stored, operation)
+    }
+  }
+
+  /// Like ``findOrClaim(_:changing:)`` for a change of names, but leaves the claim to ``claim(_:for:)``. So a batch
+  /// needs one commit for all claims, and a refused change needs none.
+  func standing(of operation: inout IdentifiedOperation, changingNamesIn directory: FileID)
+    async throws(FilesystemError) -> Standing
+  {
+    let (own, home): (Generation, Generation) =
+      (self.filesystem.sectors.generation, self.filesystem.home.fileID.generation)
+    // No drain moves the home's names to this cluster, so a retry looks for the result where it is.
+    guard directory.generation == home, home != own else {
+      return try await self.standing(of: &operation, in: directory.generation)
+    }
+    return try await self.find(operation, in: home).map(Standing.applied) ?? .admitted
+  }
+
+  /// Lets operations commit only in another cluster.
+  ///
+  /// - Returns: false if one of them has got a result or a claim meanwhile. Then none is claimed.
+  func claim(_ generation: Generation, for operations: [Commit.Operation]) async throws(FilesystemError) -> Bool {
+    if operations.isEmpty { return true }
+    let volume: any Volume = try await self.filesystem.volumes.volume(
+      of: self.filesystem.sectors.generation, forwardsCommits: true)
+    do throws(SectorError) {
+      let claims: [(OperationID, StoredResult)] = operations.map {
+        ($0.id, StoredResult(claiming: generation, $0.requestDigest))
       }
-      stored = try await self.stored(operation, inClaimed: claimed)
-      if stored == nil, claimed != file.generation {
-        stored = try await self.store(.cancellation, for: operation, in: claimed)
-      }
-      guard stored?.isCancellation == true else { return try await self.file(in: stored, operation) }
-      operation = try await self.openSuccessor(of: operation)
+      return try await self.commit(claims, in: volume)
+    } catch {
+      if case .conflict = error { return false }
+      guard await Self.isRetired(volume, after: error) else { throw volume.failure(error) }
+      return true
     }
   }
 
@@ -119,6 +154,31 @@ struct OperationResults: Sendable {
 
   private var digests: RequestDigests { RequestDigests(filesystem: self.filesystem) }
 
+  /// If another cluster is claimed and has not applied the operation, this cancels it there, and gives it its next id.
+  private func standing(of operation: inout IdentifiedOperation, in generation: Generation)
+    async throws(FilesystemError) -> Standing
+  {
+    let own: Generation = self.filesystem.sectors.generation
+    while true {
+      var stored: StoredResult? = try await self.stored(operation, in: own)
+      if stored == nil, generation != own {
+        stored = try await self.storedIfAdopted(operation, in: generation)
+        return try await self.file(in: stored, operation).map(Standing.applied) ?? .unclaimed
+      }
+      if let claimed = try await self.claimedGeneration(stored, operation) {
+        stored = try await self.stored(operation, inClaimed: claimed)
+        if stored == nil, claimed != generation {
+          stored = try await self.store(.cancellation, for: operation, in: claimed)
+        }
+        if stored?.isCancellation == true {
+          operation = try await self.openSuccessor(of: operation)
+          continue
+        }
+      }
+      return try await self.file(in: stored, operation).map(Standing.applied) ?? .admitted
+    }
+  }
+
   /// Throws `sessionUnknown` unless the cluster has the session, and it belongs to the operation's principal.
   private func stored(_ operation: IdentifiedOperation, in generation: Generation) async throws(FilesystemError)
     -> StoredResult?
@@ -161,23 +221,36 @@ struct OperationResults: Sendable {
   {
     let volume: any Volume = try await self.filesystem.volumes.volume(of: generation, forwardsCommits: true)
     let isOwn: Bool = generation == self.filesystem.sectors.generation
-    var commit: Commit = Commit()
-    commit.operations = [.init(id: operation.id, result: marker.result, requestDigest: marker.requestDigest)]
-    commit.isForOtherCallers = true
     return try await Retry.whileNil { () async throws(FilesystemError) -> StoredResult? in
       do throws(SectorError) {
         if !isOwn {
           try await self.filesystem.volumes.registerSession(operation.id.session, of: operation.principal, in: volume)
         }
-        if case .applied = try await volume.perform(commit, by: self.filesystem.identity) { return marker }
+        if try await self.commit([(operation.id, marker)], in: volume) { return marker }
       } catch {
-        // A retired cluster accepts no commit, so it needs no marker that only prevents commits there.
-        guard case .frozen = error, !(isOwn && marker.isCancellation), (try? await volume.freezeState()) == .retired
-        else { throw volume.failure(error) }
+        guard !(isOwn && marker.isCancellation), await Self.isRetired(volume, after: error) else {
+          throw volume.failure(error)
+        }
         return try await self.stored(operation, in: generation) ?? marker
       }
       return try await self.stored(operation, in: generation)
     }
+  }
+
+  /// False if one of the operations has a result already.
+  private func commit(_ markers: [(OperationID, StoredResult)], in volume: any Volume) async throws(SectorError) -> Bool
+  {
+    var commit: Commit = Commit()
+    commit.operations = markers.map { Commit.Operation(id: $0, result: $1.result, requestDigest: $1.requestDigest) }
+    commit.isForOtherCallers = true
+    guard case .applied = try await volume.perform(commit, by: self.filesystem.identity) else { return false }
+    return true
+  }
+
+  /// A retired cluster accepts no commit, so it needs no marker that only prevents commits there.
+  private static func isRetired(_ volume: any Volume, after error: SectorError) async -> Bool {
+    guard case .frozen = error else { return false }
+    return (try? await volume.freezeState()) == .retired
   }
 
   private func openSuccessor(of operation: IdentifiedOperation) async throws(FilesystemError) -> IdentifiedOperation {
