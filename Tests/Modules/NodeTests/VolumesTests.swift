@@ -218,7 +218,8 @@ struct VolumesTests {
     let person = cluster.person.path
     let faults = VolumeFaults()
     try await cluster.withVolume(faults: faults) { volume in
-      let session = try await volume.openSession(owner: person)
+      let session = [UInt8](repeating: 7, count: 16)
+      try await volume.register(session: session, owner: person)
       let operation = OperationID(session: session, sequence: 1)
       #expect(try await volume.result(of: operation, by: person) == nil)
       var inode = TestInode(file(try await volume.allocateInodes(1)))
@@ -240,15 +241,12 @@ struct VolumesTests {
       await #expect(throws: SectorError.sessionUnknown) {
         _ = try await volume.result(of: OperationID(session: session, sequence: 1), by: person)
       }
-      try await volume.registerForeign(session: session, owner: person)
-      try await volume.registerForeign(session: session, owner: person)
+      try await volume.register(session: session, owner: person)
+      try await volume.register(session: session, owner: person)
       #expect(try await volume.result(of: OperationID(session: session, sequence: 1), by: person) == nil)
       await #expect(throws: SectorError.sessionUnknown) {
-        try await volume.registerForeign(session: session, owner: cluster.node.path)
+        try await volume.register(session: session, owner: cluster.node.path)
       }
-      let first = try await volume.openSession(owner: person)
-      let second = try await volume.openSession(owner: person)
-      #expect(first != second)
     }
   }
 

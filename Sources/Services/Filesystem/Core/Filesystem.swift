@@ -617,7 +617,9 @@ package final class Filesystem: Sendable {
   /// Opens a session for a principal, so that it can repeat operations safely. Every member accepts the session.
   func openSession(owner: TreePath) async throws(FilesystemError) -> [UInt8] {
     let volume = try await self.volumes.volume(of: self.sectors.generation)
-    do { return try await volume.openSession(owner: owner) } catch { throw volume.failure(error) }
+    let session: [UInt8] = SessionOrigin.newSession(in: self.sectors.generation)
+    do { try await volume.register(session: session, owner: owner) } catch { throw volume.failure(error) }
+    return session
   }
 
   var results: OperationResults { OperationResults(filesystem: self) }

@@ -121,15 +121,7 @@ extension RemoteVolume {
     }
   }
 
-  /// Chooses the session's id here, because the cluster chooses ids only for the caller's own sessions.
-  func openSession(owner: TreePath) async throws(SectorError) -> [UInt8] {
-    var random = SystemRandomNumberGenerator()
-    let session = (0..<Self.sessionByteCount).map { _ in UInt8.random(in: .min ... .max, using: &random) }
-    try await self.registerForeign(session: session, owner: owner)
-    return session
-  }
-
-  func registerForeign(session: [UInt8], owner: TreePath) async throws(SectorError) {
+  func register(session: [UInt8], owner: TreePath) async throws(SectorError) {
     let request = Blocktree_V1_SectorServiceOpenSessionRequest.with {
       $0.session = Data(session)
       $0.owner = owner.description

@@ -191,6 +191,24 @@ struct TopDirectoryRetryTests {
     }
   }
 
+  @Test("A gateway that has moved to the parent cluster refuses the site's sessions, although the parent knows them")
+  func gateway() async throws {
+    try await self.with([.sector, .filesystem]) { sender, site in
+      let removal = "remove { path: '/site/d/f' kind: REMOVE_KIND_ANY ID }"
+      try await sender.filesystem.makeDirectory("/site/d")
+      try await sender.filesystem.put("/site/d/f", [1])
+      try await sender.send(removal)
+      try await sender.filesystem.put("/site/d/f", [2])
+      try await site.drain()
+      // The root's service stands for the gateway, for which an earlier change has registered the session.
+      try await site.root.register(session: sender.session, owner: path("/owner"))
+      let moved = RequestSender(process: .init(site.rootFilesystem), session: sender.session)
+      await #expect(throws: FilesystemError.sector(.sessionUnknown)) { try await moved.send(removal) }
+      await moved.process.end()
+      #expect(try await site.rootFilesystem.get("/site/d/f") == [2])
+    }
+  }
+
   @Test("The node of a drained site applies an append once")
   func retired() async throws {
     try await self.with([.sector, .filesystem]) { sender, site in

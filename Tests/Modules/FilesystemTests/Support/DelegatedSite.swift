@@ -309,9 +309,6 @@ struct GatedVolume: Volume {
     guard let owner = self.base.roles.sessionOwner(principal, actedForBy: self.caller) else { throw .permissionDenied }
     return try await self.base.result(of: operation, by: owner)
   }
-  func openSession(owner: TreePath) async throws(SectorError) -> [UInt8] {
-    try await self.base.openSession(owner: owner)
-  }
   func holdsCredentials(atOrBelow directory: FileID) async throws(SectorError) -> Bool {
     try self.gate.reach()
     return try await self.base.holdsCredentials(atOrBelow: directory)
@@ -384,7 +381,7 @@ struct GatedVolume: Volume {
     if self.gate.hidesFacts.withLock({ $0 }) { throw .permissionDenied }
     return try await self.base.filesNotOpen(among: files)
   }
-  func registerForeign(session: [UInt8], owner: TreePath) async throws(SectorError) {
+  func register(session: [UInt8], owner: TreePath) async throws(SectorError) {
     guard let owner = self.base.roles.sessionOwner(owner, actedForBy: self.caller) else { throw .permissionDenied }
     try await self.base.openSession(owner: owner, adopting: session)
   }

@@ -179,10 +179,16 @@ struct OperationResults: Sendable {
     }
   }
 
-  /// Throws `sessionUnknown` unless the cluster has the session, and it belongs to the operation's principal.
+  /// Throws `sessionUnknown` unless the cluster has the session, and it belongs to the operation's principal. This
+  /// process's own cluster must also be the session's origin.
   private func stored(_ operation: IdentifiedOperation, in generation: Generation) async throws(FilesystemError)
     -> StoredResult?
   {
+    if generation == self.filesystem.sectors.generation,
+      SessionOrigin.isOpenedElsewhere(operation.id.session, than: generation)
+    {
+      throw .sector(.sessionUnknown)
+    }
     let volume: any Volume = try await self.filesystem.volumes.volume(of: generation)
     do throws(SectorError) {
       return try await volume.result(of: operation.id, by: operation.principal).map(StoredResult.init(bytes:))
@@ -257,7 +263,7 @@ struct OperationResults: Sendable {
     let next: IdentifiedOperation = operation.successor
     let volume: any Volume = try await self.filesystem.volumes.volume(
       of: self.filesystem.sectors.generation, forwardsCommits: true)
-    do throws(SectorError) { try await volume.registerForeign(session: next.id.session, owner: next.principal) } catch {
+    do throws(SectorError) { try await volume.register(session: next.id.session, owner: next.principal) } catch {
       throw volume.failure(error)
     }
     return next

@@ -52,11 +52,9 @@ package protocol Volume: Sendable {
   func perform(_ commit: Commit, by committer: VerifiedCredential) async throws(SectorError) -> CommitSuccess
   /// The stored result of an operation; nil when the operation was not applied.
   func result(of operation: OperationID, by principal: TreePath) async throws(SectorError) -> [UInt8]?
-  /// Opens a session for a principal. The session is durable when this returns.
-  func openSession(owner: TreePath) async throws(SectorError) -> [UInt8]
-  /// Registers a session that was opened at another cluster, so that its operations can be completed here, too.
+  /// Registers a principal's session, so that its operations can be completed here. Other clusters may have it, too.
   /// Idempotent. The registration is durable when this returns.
-  func registerForeign(session: [UInt8], owner: TreePath) async throws(SectorError)
+  func register(session: [UInt8], owner: TreePath) async throws(SectorError)
   /// Reserves `count` inode numbers, and returns the first. They are never reserved again. Durable when this returns.
   func allocateInodes(_ count: UInt32) async throws(SectorError) -> UInt64
   /// Whether a directory contains a credential file at any depth. The answer is no older than the beginning of the
@@ -163,7 +161,7 @@ extension SectorCluster: Volume {
     try self.pin(file, version: version)
   }
 
-  package func registerForeign(session: [UInt8], owner: TreePath) async throws(SectorError) {
+  package func register(session: [UInt8], owner: TreePath) async throws(SectorError) {
     _ = try await self.openSession(owner: SessionOwner(owner), adopting: session)
   }
 

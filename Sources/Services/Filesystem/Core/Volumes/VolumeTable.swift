@@ -90,7 +90,7 @@ final class VolumeTable: Sendable {
   func registerSession(_ session: [UInt8], of owner: TreePath, in volume: any Volume) async throws(SectorError) {
     let adoption = RegisteredSession(generation: volume.generation, session: session)
     if self.state.withLock({ $0.registeredSessions.contains(adoption) }) { return }
-    try await volume.registerForeign(session: session, owner: owner)
+    try await volume.register(session: session, owner: owner)
     self.state.withLock { state in
       if state.registeredSessions.count >= Self.registeredSessionsMax { state.registeredSessions.removeAll() }
       state.registeredSessions.insert(adoption)

@@ -124,13 +124,9 @@ struct WriteForwardingVolume: Volume {
       acceptancesDigest: Digest32(sha256: records.flatMap { $0.acceptanceDigest.bytes }))
   }
 
-  func openSession(owner: TreePath) async throws(SectorError) -> [UInt8] {
-    try await self.performHereOrAtLeader { volume throws(SectorError) in try await volume.openSession(owner: owner) }
-  }
-
-  func registerForeign(session: [UInt8], owner: TreePath) async throws(SectorError) {
+  func register(session: [UInt8], owner: TreePath) async throws(SectorError) {
     try await self.performHereOrAtLeader { volume throws(SectorError) in
-      try await volume.registerForeign(session: session, owner: owner)
+      try await volume.register(session: session, owner: owner)
     }
   }
 
