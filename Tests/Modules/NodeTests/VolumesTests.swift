@@ -264,6 +264,21 @@ struct VolumesTests {
     }
   }
 
+  @Test("A frozen cluster is asked only once, because the path may lead to another one afterwards")
+  func frozen() async throws {
+    let cluster = try await VolumeCluster()
+    let faults = VolumeFaults()
+    try await cluster.withVolume(faults: faults) { volume in
+      var inode = TestInode(file(try await volume.allocateInodes(1)))
+      let commit = try inode.commit(by: cluster.caller)
+      faults.set(.refuse(.frozen(.root)), for: "Commit")
+      await #expect(throws: SectorError.frozen(.root)) {
+        _ = try await volume.perform(commit, by: cluster.caller.credential)
+      }
+      #expect(faults.count("Commit") == 1)
+    }
+  }
+
   @Test("Inode numbers are allocated once, even if the answer is lost")
   func allocation() async throws {
     let cluster = try await VolumeCluster()

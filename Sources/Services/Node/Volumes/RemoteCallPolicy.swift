@@ -50,6 +50,8 @@ struct RemoteCallPolicy: CallPolicy {
       throw CancellationError()
     }
     let failure = error.redirected(within: self.cluster.directory)
+    // A drained cluster stays frozen. Only the client's retry resolves the path again, and finds the new cluster.
+    if failure.reason == .generationFrozen { throw SectorError(remote: failure) }
     if wasSent, failure.isOutcomeUnknown { self.mayHaveTakenEffect = true }
     if failure.reason == nil || !wasSent { self.waited = max(self.waited, .now - call.attempt.start) }
     return failure
