@@ -49,7 +49,7 @@ extension OtherLanguageTests {
       "writes_and_reads_what_streams_deliver", "reads_any_part_of_a_file", "stores_nothing_of_a_source_that_fails",
       "raises_typed_errors", "hosts_a_service_that_others_call", "watches_a_directory",
       "continues_a_watch_that_a_busy_process_has_ended", "cancels_an_operation_whose_retry_was_refused",
-      "waits_for_a_process_beside_a_storage_only_one",
+      "drops_all_sessions_when_one_is_lost", "waits_for_a_process_beside_a_storage_only_one",
       "makes_stubs_that_number_operations", "tells_why_it_cannot_connect",
       "names_the_file_of_a_profile_that_is_damaged", "lets_a_program_exit_while_grpc_handles_an_event",
     ]

@@ -284,6 +284,21 @@ def cancels_an_operation_whose_retry_was_refused(_):
 
 
 @check
+def drops_all_sessions_when_one_is_lost(_):
+    router = Router(PlainProfile({"/process": ["127.0.0.1:1"]}), "/process")
+    cluster, numbers = router.cluster("/"), iter(range(9))
+    cluster._open_session = lambda patience: bytes([next(numbers)])
+    with cluster.session(None):
+        with cluster.session(None), cluster.session(None):
+            pass
+        with cluster.session(None) as lost:
+            lost.is_unknown = True
+    with cluster.session(None) as session:
+        same(session.id, bytes([3]))
+    router.close()
+
+
+@check
 def waits_for_a_process_beside_a_storage_only_one(_):
     server = grpc.server(concurrent.futures.ThreadPoolExecutor(1), interceptors=[Announcer()])
     port = server.add_insecure_port("127.0.0.1:0")

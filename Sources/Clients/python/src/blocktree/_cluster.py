@@ -431,8 +431,9 @@ class Cluster:
     @contextmanager
     def session(self, patience: Patience) -> Iterator[Session]:
         """A session that no other thread uses meanwhile."""
+        idle: list[Session] = self._sessions
         try:
-            session = self._sessions.pop()
+            session = idle.pop()
         except IndexError:
             session = None
         if session is None or session.pid != os.getpid() or time.monotonic() - session.last_use > SESSION_LIFETIME:
@@ -443,9 +444,12 @@ class Cluster:
             session.is_unknown |= error.reason == "SESSION_UNKNOWN"
             raise
         finally:
-            if not session.is_unknown:
+            if session.is_unknown:
+                # The others are probably lost, too. Those that are in use return to the former list.
+                self._sessions = []
+            else:
                 session.last_use = time.monotonic()
-                self._sessions.append(session)
+                idle.append(session)
 
     def call_or_cancel(
         self, send: Callable[[Connection, float], Answer], patience: Patience, operation: OperationId, first: str
