@@ -168,7 +168,7 @@ struct AnyMomentTests {
     try await Self.withServices { services in
       let (one, other) = (services.one, services.other)
       try await other.put("/f", [1])
-      let renames = try await one.sectors.openSession(owner: path("/owner"))
+      let renames = try await one.openSession(owner: path("/owner"))
       let rename: @Sendable (Filesystem, Int) async throws -> Void = { filesystem, round in
         _ = try await filesystem.rename(path("/f"), to: path("/g"), noReplace: true, Self.request(round, in: renames))
       }
@@ -176,7 +176,7 @@ struct AnyMomentTests {
         try await rename(one, round)
         try await other.move("/g", to: "/f")
       }
-      let removals = try await one.sectors.openSession(owner: path("/owner"))
+      let removals = try await one.openSession(owner: path("/owner"))
       let remove: @Sendable (Filesystem, Int) async throws -> Void = { filesystem, round in
         try await filesystem.remove(path("/f"), expecting: .file, Self.request(round, in: removals))
       }

@@ -30,7 +30,7 @@ struct NewCredentialTests {
   @Test("An existing name is refused, but not a repeated request")
   func repetition() async throws {
     try await InProcessDomain.withFilesystem { domain, filesystem in
-      let session = try await filesystem.sectors.openSession(owner: path("/owner"))
+      let session = try await filesystem.openSession(owner: path("/owner"))
       let request = OperationContext(
         caller: InProcessDomain.owner, operation: OperationID(session: session, sequence: 1))
       let bob = try domain.principal(.user, "/bob", serial: 1).file.bytes

@@ -97,7 +97,7 @@ struct WrittenAttributesTests {
       let filesystem = process.filesystem
       try await filesystem.put("/file", [])
       let file = try await process.open("/file")
-      let session = try await filesystem.sectors.openSession(owner: path("/owner"))
+      let session = try await filesystem.openSession(owner: path("/owner"))
       let request = OperationContext(
         caller: InProcessDomain.owner, operation: OperationID(session: session, sequence: 1))
       func write() async throws -> FileInfo {

@@ -138,7 +138,7 @@ struct RemovedFileTests {
   @Test("A repeated request succeeds after the file was removed")
   func repetition() async throws {
     try await InProcessDomain.withFilesystem { _, filesystem in
-      let session = try await filesystem.sectors.openSession(owner: path("/owner"))
+      let session = try await filesystem.openSession(owner: path("/owner"))
       let request = OperationContext(
         caller: InProcessDomain.owner, operation: OperationID(session: session, sequence: 1))
       let read = try await filesystem.put("/f", [1])

@@ -164,7 +164,7 @@ struct OpenFilesTests {
       let filesystem = process.filesystem
       try await filesystem.put("/file", Array("one".utf8), mode: 0o600)
       let ann = CallerIdentity.principal(path("/ann"))
-      let session = try await filesystem.sectors.openSession(owner: path("/ann"))
+      let session = try await filesystem.openSession(owner: path("/ann"))
       let operation = OperationID(session: session, sequence: 1)
       // An empty change of attributes needs no permission.
       _ = try await filesystem.setAttributes(
@@ -276,7 +276,7 @@ struct OpenFilesTests {
     try await InProcessDomain.withTwoFilesystems { _, one, other in
       let (first, second) = (Process(one), Process(other))
       try await one.put("/file", Array("one".utf8))
-      let session = try await one.sectors.openSession(owner: path("/owner"))
+      let session = try await one.openSession(owner: path("/owner"))
       func change(_ number: UInt64, _ body: (Process, String, OperationContext) async throws -> FileInfo) async throws {
         let request = OperationContext(
           caller: InProcessDomain.owner, operation: OperationID(session: session, sequence: number))
@@ -301,7 +301,7 @@ struct OpenFilesTests {
     try await Self.with { process in
       let filesystem = process.filesystem
       try await filesystem.put("/file", [])
-      let session = try await filesystem.sectors.openSession(owner: path("/owner"))
+      let session = try await filesystem.openSession(owner: path("/owner"))
       func id(_ number: UInt64) -> OperationID { OperationID(session: session, sequence: number) }
       let file = try await process.open("/file")
       @Sendable func write(_ number: UInt64, after former: UInt64?, count: Int = 1) async throws {
@@ -344,7 +344,7 @@ struct OpenFilesTests {
       let filesystem = process.filesystem
       let former = [UInt8](repeating: 9, count: 1_000_000)
       try await filesystem.put("/file", former)
-      let session = try await filesystem.sectors.openSession(owner: path("/owner"))
+      let session = try await filesystem.openSession(owner: path("/owner"))
       let file = try await process.open("/file")
       let size = 200_000
       @Sendable func write(_ number: Int) async throws {
@@ -380,7 +380,7 @@ struct OpenFilesTests {
     try await Self.with { process in
       let filesystem = process.filesystem
       try await filesystem.put("/file", [0])
-      let session = try await filesystem.sectors.openSession(owner: path("/owner"))
+      let session = try await filesystem.openSession(owner: path("/owner"))
       let file = try await process.open("/file")
       @Sendable func id(_ number: UInt8) -> OperationID { OperationID(session: session, sequence: UInt64(number)) }
       @Sendable func write(_ number: UInt8) async throws {

@@ -203,7 +203,7 @@ struct UnlinkedFilesTests {
         }
         #expect(madeCount == 1)
       }
-      let session = try await one.sectors.openSession(owner: path("/owner"))
+      let session = try await one.openSession(owner: path("/owner"))
       let operation = OperationID(session: session, sequence: 1)
       let first = try await processes[0].make("/repeated", mode: 0o444, isExclusive: true, operation: operation)
       let again = try await processes[1].make("/repeated", mode: 0o444, isExclusive: true, operation: operation)

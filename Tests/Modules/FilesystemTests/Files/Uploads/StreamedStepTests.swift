@@ -24,7 +24,7 @@ struct StreamedStepTests {
       let process = OpenFilesTests.Process(filesystem)
       do {
         try await filesystem.put("/file", [1, 2, 3, 4])
-        let session = try await filesystem.sectors.openSession(owner: path("/owner"))
+        let session = try await filesystem.openSession(owner: path("/owner"))
         try await body(process, try await process.open("/file"), session)
       } catch {
         await process.end()

@@ -324,7 +324,7 @@ struct TrashTests {
     try await InProcessDomain.withFilesystem { _, filesystem in
       try await filesystem.keep("/", for: Self.month)
       try await filesystem.put("/file", [1])
-      let session = try await filesystem.sectors.openSession(owner: path("/owner"))
+      let session = try await filesystem.openSession(owner: path("/owner"))
       let request = OperationContext(
         caller: InProcessDomain.owner, operation: OperationID(session: session, sequence: 1))
       let first = try await filesystem.remove(

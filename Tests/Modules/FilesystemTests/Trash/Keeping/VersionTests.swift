@@ -91,7 +91,7 @@ struct VersionTests {
       try await filesystem.put("/letter", [1])
       try await filesystem.put("/letter", [2], as: self.request())
       let item = try #require(try await self.trash(filesystem).first)
-      let session = try await filesystem.sectors.openSession(owner: path("/owner"))
+      let session = try await filesystem.openSession(owner: path("/owner"))
       let request = OperationContext(
         caller: InProcessDomain.owner, operation: OperationID(session: session, sequence: 1))
       for _ in 0..<2 {
