@@ -162,6 +162,8 @@ extension SectorCluster: Volume {
   }
 
   package func register(session: [UInt8], owner: TreePath) async throws(SectorError) {
+    // A follower would first confirm that it lacks the session, which costs a round trip.
+    _ = try await self.requireLeadingTerm()
     _ = try await self.openSession(owner: SessionOwner(owner), adopting: session)
   }
 
