@@ -119,11 +119,18 @@ struct OperationResults: Sendable {
   ) async throws(FilesystemError) -> FileID?? {
     let home: FilesystemHome = self.filesystem.home
     let isDirect: Bool = name.fileByID.map { $0.file == home.fileID } ?? (name.path.parent == home.path)
-    do throws(FilesystemError) {
-      return try await self.find(operation, in: isDirect ? home.fileID.generation : self.filesystem.sectors.generation)
-    } catch {
-      guard case .sector(.operationReused) = error, let principal = operation?.principal else { throw error }
+    let generation: Generation = isDirect ? home.fileID.generation : self.filesystem.sectors.generation
+    do throws(FilesystemError) { return try await self.find(operation, in: generation) } catch {
+      switch error {
       // An earlier attempt may have been applied with the path from a redirect. This one must follow the redirect too.
+      case .sector(.operationReused): break
+      // Another process has claimed a cluster that this one has not met yet. The path leads there.
+      case .sector(.unreachable(let claimed))
+      where claimed != self.filesystem.sectors.generation && self.filesystem.volumes.directory(of: claimed) == nil:
+        break
+      default: throw error
+      }
+      guard let principal = operation?.principal else { throw error }
       for path in [name, other].compactMap(\.self) {
         do throws(FilesystemError) {
           _ = try await self.filesystem.resolvedPath(of: path, for: .principal(principal), follow: follow)
@@ -131,7 +138,7 @@ struct OperationResults: Sendable {
           if case .redirected = error { throw error }
         }
       }
-      throw error
+      return try await self.find(operation, in: generation)
     }
   }
 
