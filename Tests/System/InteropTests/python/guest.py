@@ -296,6 +296,8 @@ class WebClient:
         self.cookie = ""
         self.post("/login", name=login["user"], password=login["password"])
         assert self.cookie
+        # The next request can come after the server has closed the idle connection.
+        self.connection.close()
 
     def request(self, method, path, query="", body=None, **headers):
         headers |= {"Authorization": self.basic} if path.startswith("/dav") else {"Cookie": self.cookie}
