@@ -25,6 +25,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 import urllib.parse
 
 import grpc
@@ -294,12 +295,15 @@ class WebClient:
         self.connection = http.client.HTTPSConnection(self.origin.partition("//")[2], context=context, timeout=TIMEOUT)
         self.basic = "Basic " + base64.b64encode(f"{login['user']}:{login['password']}".encode()).decode()
         self.cookie = ""
+        self.last_use = time.monotonic()
         self.post("/login", name=login["user"], password=login["password"])
         assert self.cookie
-        # The next request can come after the server has closed the idle connection.
-        self.connection.close()
 
     def request(self, method, path, query="", body=None, **headers):
+        # The server closes a connection that is idle for two minutes, and http.client would not notice.
+        if time.monotonic() - self.last_use > 10:
+            self.connection.close()
+        self.last_use = time.monotonic()
         headers |= {"Authorization": self.basic} if path.startswith("/dav") else {"Cookie": self.cookie}
         self.connection.request(method, urllib.parse.quote(path) + query, body, {"Origin": self.origin, **headers})
         response = self.connection.getresponse()
