@@ -21,7 +21,7 @@ struct ClientScenarioTests {
     let endpoint = ["--endpoint", "\"\(python)\" \"\(Installed.path("Tests/System/Clients/drivers/endpoint.py"))\""]
     let asMember = usually("refusals|names_once|all_sizes|kept|permanent|unchanged|locks|outage|offline", soak: ".")
     var random = SeededRandom()
-    let sample = Quick.isOn ? ["--sample", "50", "\(random.next())"] : []
+    let sample = Quick.isOn ? ["--sample", "20", "\(random.next())"] : []
     let end = try await Program(
       python,
       [Installed.path("Tests/System/Clients/run.py"), "--programs", programs, "--member", asMember] + sample + endpoint

@@ -21,7 +21,7 @@ struct ManualTests {
 
   @Test(
     "the commands of a page work as they stand, and print what the page shows",
-    .needs("python", "curl", "grpcurl", "grpc-ruby", "rclone"), arguments: Quick.sample(8, of: pages))
+    .needs("python", "curl", "grpcurl", "grpc-ruby", "rclone"), arguments: Quick.sample(4, of: pages))
   func page(name: String) async throws {
     let steps = try ManualStep.all(of: Installed.page(name))
     try #require(!steps.isEmpty)

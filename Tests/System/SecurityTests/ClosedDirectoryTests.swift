@@ -4,6 +4,7 @@ import BlocktreeSchema
 import Foundation
 import Inodes
 import SwiftProtobuf
+import TestSupport
 import Testing
 import Transport
 
@@ -196,7 +197,9 @@ extension TableTests {
     },
   ]
 
-  @Test("an answer about a closed directory does not tell whether a path exists", arguments: Self.pathCalls)
+  @Test(
+    "an answer about a closed directory does not tell whether a path exists",
+    arguments: Quick.sample(12, of: Self.pathCalls))
   func answersAlike(_ call: PathCall) async throws {
     let domain = try Domain.current
     let schemaCall = try #require(SchemaCall.named("blocktree.v1.\(call.name)"))

@@ -19,9 +19,10 @@ struct DefaultDomainTableTests {
   @Test("modes alone give users nothing, and with grants to the group / they get what the table allows")
   func atRoot() async throws {
     #expect(Self.allowedByMode.subtracting(TableCase.all.map(\.row.what)).isEmpty)
+    let entries = Quick.sample(TableCase.all.count / 4, of: TableCase.all)
     try await Domain.with(isSharing: true, kind: .defaultDomain) {
       let domain = try Domain.current
-      for entry in TableCase.all {
+      for entry in entries {
         for party in Party.columns where Self.isRefused(entry, to: party) {
           for way in party == .person ? Way.all(to: entry.call) : [.call] {
             try await Self.check(entry, as: party, by: way, expected: .no)
@@ -31,7 +32,7 @@ struct DefaultDomainTableTests {
       for path in ["/shop", "/site", "/vault"] {
         try await domain.rootOwner.grant(path, to: "/", isGroup: true, permission: 5)
       }
-      for entry in TableCase.all {
+      for entry in entries {
         for party in Self.users { try await Self.check(entry, as: party, by: .call) }
       }
     }

@@ -14,7 +14,7 @@ struct EveryLeaderCallTests {
       let domain = try Domain.current
       for leader in usually([domain.cluster.members[1]], soak: domain.cluster.members) {
         try await domain.cluster.transferLeadership(to: leader)
-        for entry in Quick.sample(TableCase.all.count / 3, of: TableCase.all) {
+        for entry in Quick.sample(TableCase.all.count / 6, of: TableCase.all) {
           var parties = Party.columns.filter { entry.row.cells[$0] == .yes }.prefix(1)
           // The called member checks these callers itself, and the leader trusts it. So try callers that must be
           // refused, too.

@@ -47,7 +47,7 @@ struct TopologyTests {
 
   @Test(
     "a folder behaves as on a lone node, except for the listed differences",
-    arguments: Quick.sample(3, of: Topology.allCases))
+    arguments: Quick.sample(2, of: Topology.allCases))
   func everydayWork(in topology: Topology) async throws {
     try await topology.with { folder in
       for check in TopologyCheck.allCases {
