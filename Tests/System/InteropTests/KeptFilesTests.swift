@@ -26,7 +26,7 @@ struct KeptFilesTests {
         wait_for 'grep --quiet ^ready ready'
       }
       stop() { kill $process; wait $process; }
-      trap 'test ! -d m/. || btrpc umount --force m || true' EXIT
+      trap 'test ! -d m/. || btrpc umount --force m || true; cat said >&2' EXIT
 
       start
       mkdir m other
