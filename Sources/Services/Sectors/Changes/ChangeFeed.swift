@@ -22,7 +22,7 @@ package final class ChangeFeed: Sendable {
     var waiting: [ObjectIdentifier: ChangeListener] = [:]
   }
 
-  /// The number of changes to remember. They need about 6 MB of memory.
+  /// The number of changes to remember. With the older ones that wait for removal, they need up to 13 MB.
   private static let historyCountMax = 1 << 18
 
   /// The cluster's incarnation. A recovery begins a new one, in which a log index can mean another entry.
